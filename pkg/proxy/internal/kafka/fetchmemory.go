@@ -4,6 +4,7 @@ import "context"
 
 // The sizes of a response's records. Each is well below a power of two, at which pooled buffers double.
 const (
+	// fetchMaxBytes is exceeded only by a single larger record, whose size the node names first.
 	fetchMaxBytes = 3 << 20
 	// fetchModestBytes is what a response gets while memory is not plentiful.
 	fetchModestBytes = 48 << 10

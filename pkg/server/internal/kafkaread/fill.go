@@ -30,7 +30,7 @@ type partitionRead struct {
 	next        record.Offset // the first that it has not passed
 	afterRecord record.Offset // the offset after its last record, or else the requested one
 	counted     int           // towards min_bytes
-	isAtLimit   bool          // of the partition
+	isAtLimit   bool          // of the partition, or at its share
 	topicBytes  uint64        // Topic.Bytes at that time
 	bucket      *pack.BucketError
 }
@@ -50,11 +50,11 @@ func (r *response) fill(ctx context.Context) error {
 			continue
 		}
 		r.fillPartition(ctx, p)
-		if r.isCut {
+		if r.isFull {
 			r.nextFirst = new(uint32(r.firstNeglected(i)))
 		}
 	}
-	if r.isShared && !r.isCut {
+	if !r.isFull {
 		if i := r.firstOversized(len(r.partitions)); i >= 0 {
 			r.nextFirst = new(uint32(i))
 		}
@@ -73,8 +73,8 @@ func (r *response) firstOversized(below int) int {
 	return -1
 }
 
-// firstNeglected returns the partition that should go first next time, after the response was cut at an index. The client
-// does not know that limit, and may never change its order.
+// firstNeglected returns the partition that should go first next time, after the response has become full at an index. The
+// client may never change its order.
 func (r *response) firstNeglected(cut int) int {
 	if i := r.firstOversized(cut); i >= 0 {
 		return i
@@ -95,7 +95,7 @@ func (r *response) fillPartition(ctx context.Context, p *partition) {
 	err := r.readPartition(ctx, p)
 	if got.afterRecord == asked.offset && got.next > from {
 		r.gaps.note(asked, got.next)
-		r.isAmidGap = r.isCut && !r.lacksMemory
+		r.isAmidGap = r.isFull && !r.lacksMemory
 	}
 	got.counted = r.batches.Len() - got.start
 	if got.isAtLimit {
@@ -121,9 +121,9 @@ func (r *response) fillPartition(ctx context.Context, p *partition) {
 // readPartition adds records until the partition ends, or a limit is reached.
 func (r *response) readPartition(ctx context.Context, p *partition) error {
 	for p.last.next < p.topic.ReadEnd() && !r.isFull && !p.last.isAtLimit {
-		if r.allowance.isSpent() || ctx.Err() != nil {
+		// A large record travels alone. Any further read could load megabytes, only to find that they do not fit.
+		if r.allowance.isSpent() || record.IsLarge(r.firstEnd) || ctx.Err() != nil {
 			r.isFull = true
-			r.isCut = true
 		} else if err := r.readBatches(p); err != nil {
 			return err
 		}
@@ -160,7 +160,7 @@ func (r *response) readBatches(p *partition) error {
 		records := recordbatch.NewReader(b, p.topic.Config.Keys)
 		for records.Next() {
 			if r.batches.Len() >= pieceEnd {
-				r.stopAtShare(p)
+				p.last.isAtLimit = true
 				return nil
 			}
 			if !r.add(p, &records.Record, limit) {
@@ -179,24 +179,18 @@ func (r *response) readBatches(p *partition) error {
 	switch {
 	case !isAmidRecords:
 	case end > shareEnd && shareEnd < limit:
-		r.stopAtShare(p)
+		p.last.isAtLimit = true
 	case end > limit && size >= largeBatchBytes:
 		r.noteLimit(p, end)
 	}
 	return nil
 }
 
-// stopAtShare leaves the further records of p for the next response.
-func (r *response) stopAtShare(p *partition) {
-	p.last.isAtLimit = true
-	r.isShared = true
-}
-
 // add appends a record if the batches then end within limit, and reports whether it has.
 func (r *response) add(p *partition, rec *recordbatch.Record, limit int) bool {
 	isFirst := r.firstEnd == 0
 	if isFirst {
-		limit = r.capacity // or a client with small limits would never get past a large record
+		limit = r.firstCapacity // or a client with small limits would never get past a large record
 	}
 	end := r.batches.Add(rec, limit)
 	if isFirst {
@@ -214,7 +208,7 @@ func (r *response) add(p *partition, rec *recordbatch.Record, limit int) bool {
 
 // noteLimit notes which limit keeps the batches from reaching end.
 func (r *response) noteLimit(p *partition, end int) {
-	hasRecord := r.firstEnd <= r.capacity
+	hasRecord := r.firstEnd <= r.firstCapacity
 	switch {
 	case hasRecord && end > p.last.start+r.limitOf(p):
 		p.last.isAtLimit = true
@@ -222,7 +216,6 @@ func (r *response) noteLimit(p *partition, end int) {
 		r.isFull = true
 	default:
 		r.isFull = true
-		r.isCut = true
 		r.lacksMemory = true
 	}
 }

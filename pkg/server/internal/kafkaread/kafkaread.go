@@ -28,7 +28,7 @@ const (
 	stepBytes = 16 << 20
 	// bucketPoll is how soon a read tries the bucket again without a sign from it.
 	bucketPoll = 250 * time.Millisecond
-	// readBytes is the size of the largest stored batch, and of the largest read.
+	// readBytes is the size of the largest stored batch, and of the largest read. Only a large record exceeds it.
 	readBytes = 1 << 20
 )
 
@@ -53,20 +53,32 @@ type Service struct {
 
 // namedTopic is a topic of a request.
 type namedTopic struct {
-	name    string
+	name    string      // empty until the node has found the request's id
 	by      call.Caller // its grant is for this topic
 	refusal error
+	lacksID bool // the request selects the topic by an id that the last lookup has not found
+}
+
+// readMemory returns the memory for one read of a partition: its batch as it is stored, and decompressed.
+func readMemory(c *catalog.Catalog, row string) int { return 2 * max(readBytes, c.LargestPart(row)) }
+
+// checkIndexes refuses a request that is too wide, or whose partitions refer to more than its number of topics.
+func checkIndexes[P interface{ GetTopic() uint32 }](topics int, partitions []P) error {
+	if max(topics, len(partitions)) > maxPartitions {
+		return apierr.Invalid{Field: "partitions", Why: "a request may name at most 50,000; spread them over more consumers"}
+	}
+	for _, p := range partitions {
+		if uint64(p.GetTopic()) >= uint64(topics) {
+			return apierr.Invalid{Field: "partitions", Why: "one refers to a topic that the request lacks"}
+		}
+	}
+	return nil
 }
 
 // permitTopics checks the names of a request, and the caller's permissions on them.
 func permitTopics[P interface{ GetTopic() uint32 }](by call.Caller, names [][]byte, partitions []P) ([]namedTopic, error) {
-	if max(len(names), len(partitions)) > maxPartitions {
-		return nil, apierr.Invalid{Field: "partitions", Why: "a request may name at most 50,000; spread them over more consumers"}
-	}
-	for _, p := range partitions {
-		if uint64(p.GetTopic()) >= uint64(len(names)) {
-			return nil, apierr.Invalid{Field: "partitions", Why: "one refers to a topic that the request lacks"}
-		}
+	if err := checkIndexes(len(names), partitions); err != nil {
+		return nil, err
 	}
 	topics := make([]namedTopic, len(names))
 	for i := range topics {

@@ -111,7 +111,7 @@ func (l *listing) find(ctx context.Context, named *namedTopic, req *nodev1.ListO
 	if l.allowance.isSpent() {
 		return found, errUnfinished
 	}
-	if err := l.memory.WaitBriefly(ctx, 2*readBytes); err != nil {
+	if err := l.memory.WaitBriefly(ctx, readMemory(l.catalog, t.Name)); err != nil {
 		return found, err
 	}
 	s := search{listing: l, topic: t.NoWait(), wanted: req.GetTimestamp(), found: found}

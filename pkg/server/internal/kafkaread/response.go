@@ -13,13 +13,16 @@ import (
 	"github.com/logd-io/logd/internal/limits/membudget"
 	"github.com/logd-io/logd/internal/rpc/buffers"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/server/internal/call"
 	"github.com/logd-io/logd/pkg/server/internal/kafkaread/recordbatch"
 )
 
 const (
-	// maxResponseBytes limits the records of a response.
+	// maxResponseBytes limits the records of a response, unless its first record is larger.
 	maxResponseBytes = 3 << 20
+	// maxFirstBytes has space for the largest record, with the header of its batch and the markers before it.
+	maxFirstBytes = record.MaxLargePart + 64<<10
 	// recordsField is the number of FetchPartitionsResponse.records.
 	recordsField = 1
 )
@@ -30,18 +33,18 @@ type response struct {
 	memory    membudget.Reservation
 	pooled    *[]byte // behind batches, or nil
 	batches   recordbatch.Writer
-	capacity  int
 	share     int // see fairShare
 	allowance allowance
+
+	capacity      int // how far the batches may reach
+	firstCapacity int // how far the first record may reach
 
 	firstEnd    int // where the first record ends, even if it did not fit; 0: there is none
 	firstServed *partition
 	markers     int
 	hasMore     bool
 	isFull      bool // no further partition is read
-	isShared    bool // a partition has stopped at its share
-	isCut       bool // by a limit that is not the client's
-	lacksMemory bool // that limit is the capacity
+	lacksMemory bool // the capacity has made it full
 	isAmidGap   bool // a partition has spent the allowance without finding a record
 	nextFirst   *uint32
 }
@@ -80,15 +83,27 @@ func (r *response) reserve(ctx context.Context) error {
 		// The proxy should get more memory only for a response that is ready.
 		r.capacity = max(r.capacity, r.minBytes())
 	}
+	// A proxy offers more than maxResponseBytes only after a response has told it that the first record needs so much.
+	r.firstCapacity = max(r.capacity, int(min(r.req.GetCapacity(), maxFirstBytes)))
 	ctx, cancel := context.WithTimeout(ctx, stepTime)
 	defer cancel()
 	r.memory = membudget.From(ctx).Reserve(membudget.Responses)
-	if err := r.memory.WaitBriefly(ctx, r.capacity+2*readBytes); err != nil {
+	if err := r.memory.WaitBriefly(ctx, r.firstCapacity+r.largestRead()); err != nil {
 		return err
 	}
-	r.pooled = buffers.Pool.Get(max(r.capacity, buffers.MinPooled))
+	r.pooled = buffers.Pool.Get(max(r.firstCapacity, buffers.MinPooled))
 	r.batches = recordbatch.NewWriter(*r.pooled)
 	return nil
+}
+
+// largestRead returns the memory for a read of any partition that has unread records.
+func (r *response) largestRead() (size int) {
+	for i := range r.partitions {
+		if p := &r.partitions[i]; p.hasUnread() {
+			size = max(size, readMemory(r.Catalog, p.row))
+		}
+	}
+	return size
 }
 
 func (r *response) free() {
