@@ -43,6 +43,7 @@ type kafkaLoad struct {
 	mu         sync.Mutex             // guards all below
 	processed  [kafkaPartitions]int64 // one more than the highest offset
 	identities []kafkaIdentity        // by generation
+	topicID    [16]byte               // zero until a reader has got it
 }
 
 type kafkaIdentity struct {
@@ -223,9 +224,10 @@ func (k *kafkaLoad) probe(ctx context.Context, name string, proxy int, call func
 func (k *kafkaLoad) read(ctx context.Context, broker *kgo.Broker, partition int32) {
 	k.mu.Lock()
 	nearEnd := k.processed[partition] + rand.Int64N(2)*rand.Int64N(10)
+	topicID := k.topicID
 	k.mu.Unlock()
 	fetch := kmsg.NewPtrFetchRequest()
-	fetch.Topics = []kmsg.FetchRequestTopic{{Topic: kafkaTopic, Partitions: []kmsg.FetchRequestTopicPartition{{
+	fetch.Topics = []kmsg.FetchRequestTopic{{Topic: kafkaTopic, TopicID: topicID, Partitions: []kmsg.FetchRequestTopicPartition{{
 		Partition: partition, FetchOffset: nearEnd, PartitionMaxBytes: 1024, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1,
 	}}}}
 	requests := []kmsg.Request{
@@ -238,5 +240,14 @@ func (k *kafkaLoad) read(ctx context.Context, broker *kgo.Broker, partition int3
 		}}},
 		&kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: kmsg.StringPtr(kafkaTopic)}}},
 	}
-	_, _ = broker.Request(ctx, requests[rand.IntN(len(requests))]) // the recorder sees the result
+	req := requests[rand.IntN(len(requests))]
+	if topicID == [16]byte{} {
+		req = requests[len(requests)-1] // a Fetch needs the id
+	}
+	resp, err := broker.Request(ctx, req) // the recorder sees the result
+	if described, ok := resp.(*kmsg.MetadataResponse); ok && err == nil && described.Topics[0].ErrorCode == 0 {
+		k.mu.Lock()
+		defer k.mu.Unlock()
+		k.topicID = described.Topics[0].TopicID
+	}
 }

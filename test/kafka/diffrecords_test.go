@@ -197,7 +197,7 @@ func (d *differ) initProducerID() {
 
 func (d *differ) fetch() {
 	req := kmsg.NewPtrFetchRequest()
-	req.Version = d.version(kmsg.Fetch)
+	req.Version = min(d.version(kmsg.Fetch), 12) // later versions need the ids of topics, which differ between the sides
 	req.IsolationLevel = oneOf[int8](d, 0, 1)
 	req.MinBytes = oneOf[int32](d, 0, 1, diffFetchBytes)
 	req.MaxWaitMillis = mostly[int32](d, 0, 5)

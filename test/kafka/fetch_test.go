@@ -58,6 +58,7 @@ func fetchReceive(c *rawConn, req *kmsg.FetchRequest) (all []fetchResult) {
 	require.Len(c.t, resp.Topics, len(req.Topics))
 	for i, topic := range req.Topics {
 		require.Equal(c.t, topic.Topic, resp.Topics[i].Topic)
+		require.Equal(c.t, topic.TopicID, resp.Topics[i].TopicID)
 		require.Len(c.t, resp.Topics[i].Partitions, len(topic.Partitions))
 		for j, asked := range topic.Partitions {
 			p := &resp.Topics[i].Partitions[j]
@@ -356,7 +357,13 @@ func TestFetchWithALaggingFollowerAndWithoutALeader(t *testing.T) {
 		require.Equal(t, []fetchResult{{0, 3, 3, 3}}, fetchAsk(conn, fetchRequest(topic, 0, 0)), "the session has seen the end")
 	}
 	require.Equal(t, []fetchResult{{code: 1}}, fetchAsk(conn, fetchRequest("a", 4, 0)))
+	for _, topic := range []string{"g", "h", "i", "j"} {
+		c.createTopic(topic, 1)
+		require.Equal(t, []fetchResult{{}}, fetchAsk(conn, fetchWithin(0, fetchByID(c, fetchRequest(topic, 0, 0)))), "the id is new")
+	}
 	slow.Lag(0)
+	doubtfulID := fetchByID(c, fetchAlso(fetchRequest("b", 0, 0), "c", 0, 0))
+	doubtfulID.Topics[0].TopicID[8]++
 
 	impatient := dial(t, c.addProxy(func(p *config.Proxy) { p.Produce.HoldTimeout = time.Second }).broker)
 	waiting := fetchRequest("a", 3, 0)
@@ -370,4 +377,5 @@ func TestFetchWithALaggingFollowerAndWithoutALeader(t *testing.T) {
 	require.Equal(t, []fetchResult{{code: 6}, {code: 6}}, fetchAsk(impatient, fetchWithin(0, doubtful)))
 	require.Equal(t, [3]int64{6, -1, -1}, fetchOffsetAt(impatient, 7, "b", -1))
 	require.Equal(t, []fetchResult{{code: 6}, {code: 6}, {0, 3, 3, 3}}, fetchAsk(impatient, fetchWithin(fetchForever, fetchAlso(doubtful, "c", 0, 0))))
+	require.Equal(t, []fetchResult{{code: 6}, {0, 3, 3, 3}}, fetchAsk(impatient, doubtfulID))
 }

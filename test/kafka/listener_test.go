@@ -66,7 +66,7 @@ func TestABadFrameClosesOnlyItsConnection(t *testing.T) {
 		"exceeds the limit of 100000":       frame(0, kmsg.Metadata, 1, 0x7f, 0xff, 0xff, 0xff),
 		"is malformed":                      frame(0, kmsg.Heartbeat, 0, 0x7f, 0xff),
 		"does not serve the request EndTxn": frame(0, kmsg.EndTxn, 0),
-		"versions 4 to 12, not 3":           frame(0, kmsg.Fetch, 3),
+		"versions 4 to 13, not 3":           frame(0, kmsg.Fetch, 3),
 	} {
 		conn := dial(t, p.broker)
 		_, err := io.WriteString(conn, sent)

@@ -30,7 +30,7 @@ type loop struct {
 	cluster    string // the pinned uuid; only correctPin replaces it
 	isPinFinal bool   // the pinned uuid is configured, or a view has confirmed it
 	hasTopics  bool   // a view has shown a format with topics; a node that replays its log does not undo that
-	hasKafka   bool   // the same for Kafka's protocol
+	format     uint32 // the highest that a view has shown
 	denial     string // from the newest view of the cluster
 	lead       leadership
 	peers      peers

@@ -19,7 +19,8 @@ func (l *loop) publish(ms []*member, now time.Time) {
 	// has caught up knows that the cluster lacks topics, so the table has no leader until the views show either case.
 	hasReadyNode := slices.ContainsFunc(ms, func(m *member) bool { return m.view.GetReady() })
 	spec.NeedsUpgrade = !l.hasTopics && hasReadyNode
-	spec.LacksKafka = !l.hasKafka && hasReadyNode
+	spec.LacksKafka = l.format < kafkaFormat && hasReadyNode
+	spec.LacksFetchByID = l.format < fetchByIDFormat && hasReadyNode
 	isFormatKnown := l.hasTopics || spec.NeedsUpgrade
 	leader := l.lead.current()
 	for _, m := range ms {
@@ -92,8 +93,9 @@ func (l *loop) publish(ms []*member, now time.Time) {
 // hasSameRoutes reports whether two tables would route alike.
 func hasSameRoutes(a, b *route.Spec) bool {
 	sameCluster := a.ClusterID == b.ClusterID && a.OtherID == b.OtherID
-	sameOffer := a.Topics == b.Topics && a.NeedsUpgrade == b.NeedsUpgrade && a.LacksKafka == b.LacksKafka && a.Denial == b.Denial
-	if !sameCluster || !sameOffer {
+	sameOffer := a.Topics == b.Topics && a.NeedsUpgrade == b.NeedsUpgrade && a.Denial == b.Denial
+	sameKafka := a.LacksKafka == b.LacksKafka && a.LacksFetchByID == b.LacksFetchByID
+	if !sameCluster || !sameOffer || !sameKafka {
 		return false
 	}
 	sameLeader := a.Term == b.Term && a.Leader == b.Leader

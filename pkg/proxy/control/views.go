@@ -81,7 +81,7 @@ func (l *loop) detectRewind(m *member, v *nodev1.ClusterView) {
 			"node", m.id, "term", v.Term, "before", m.term)
 		l.c.cfg.Events.Addf("rewound", events.Error, m.id, "is back in term %d from %d: it runs on an older copy of its disk", v.Term, m.term)
 		l.hasTopics = false
-		l.hasKafka = false
+		l.format = 0
 		l.lead = leadership{}
 		l.peers = peers{}
 		l.hinted = discovery.Node{}
@@ -122,7 +122,7 @@ func (l *loop) learn(v *nodev1.ClusterView) {
 	}
 	l.isPinFinal = l.isPinFinal || confirmsCluster(v)
 	l.hasTopics = l.hasTopics || v.Topics
-	l.hasKafka = l.hasKafka || v.Format >= kafkaFormat
+	l.format = max(l.format, v.Format)
 	l.denial = v.Denial
 	l.observeLeader(v.NodeId, v.Term, v.LeaderId)
 	fromLeader := v.NodeId == v.LeaderId
@@ -159,5 +159,9 @@ func (l *loop) onNotLeader(from, leader, addr string, term uint64) {
 	}
 }
 
-// kafkaFormat is the first format that serves Kafka's clients.
-const kafkaFormat = 4
+const (
+	// kafkaFormat is the first format that serves Kafka's clients.
+	kafkaFormat = 4
+	// fetchByIDFormat is the first format in which every node finds the topics of Kafka's Fetch by their ids.
+	fetchByIDFormat = 5
+)

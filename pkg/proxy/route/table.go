@@ -40,6 +40,9 @@ type Spec struct {
 	NeedsUpgrade bool
 	// LacksKafka is true if the cluster is known to have a format before 4, which cannot serve Kafka's clients.
 	LacksKafka bool
+	// LacksFetchByID is true if the cluster is known to have a format before 5. It may then have nodes that know the topics
+	// of Kafka's Fetch only by name.
+	LacksFetchByID bool
 	// Term is the highest Raft term heard of.
 	Term uint64
 	// Leader leads at Term. If it is nil, no leader is known or reachable, and produces are held.

@@ -31,7 +31,7 @@ type api struct {
 func servedAPIs() []api {
 	return []api{
 		{key: kmsg.Produce, min: 0, max: 9, kind: kafkaerr.Produce, start: (*request).produce},
-		{key: kmsg.Fetch, min: 4, max: 12, kind: kafkaerr.Read, serve: typed((*request).fetch), canWait: true},
+		{key: kmsg.Fetch, min: 4, max: 13, kind: kafkaerr.Read, serve: typed((*request).fetch), canWait: true},
 		{key: kmsg.ListOffsets, min: 1, max: 11, kind: kafkaerr.Read, serve: typed((*request).listOffsets), canWait: true},
 		{key: kmsg.Metadata, min: 0, max: 12, kind: kafkaerr.Metadata, serve: typed((*request).metadata)},
 		{key: kmsg.OffsetCommit, min: 2, max: 9, kind: kafkaerr.Group, serve: typed((*request).offsetCommit)},

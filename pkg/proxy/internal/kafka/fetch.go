@@ -28,9 +28,9 @@ const (
 type fetchState struct {
 	// backlogAt is the node at which the last response has left records. It has their chunks in its caches.
 	backlogAt string
-	// The next response begins with this partition, since a limit that the client does not know has cut the last one.
-	firstTopic     string
-	firstPartition int32
+	// first begins the next response, since a limit has left its records out of the last one. Nil: any partition may.
+	first    *fetchedPartition
+	backlogs backlogState
 }
 
 // fetchCall is one Fetch request.
@@ -38,7 +38,8 @@ type fetchCall struct {
 	*request
 	asked    *kmsg.FetchRequest
 	node     nodev1.FetchPartitionsRequest
-	indexes  []int // for each partition of node, its index among all partitions of asked
+	topics   fetchedTopics // those of node
+	indexes  []int         // for each partition of node, its index among all partitions of asked
 	deadline time.Time
 }
 
@@ -48,7 +49,10 @@ func (r *request) fetch(ctx context.Context, req *kmsg.FetchRequest) (response, 
 		err := kafkaerr.New(kerr.FetchSessionIDNotFound, "logd has no fetch sessions")
 		return &kmsg.FetchResponse{ErrorCode: r.code(err, "")}, nil
 	}
-	f := r.newFetchCall(req)
+	f, err := r.newFetchCall(ctx, req)
+	if err != nil {
+		return nil, err
+	}
 	if len(f.node.Partitions) == 0 {
 		return kmsg.NewPtrFetchResponse(), nil
 	}
@@ -57,6 +61,10 @@ func (r *request) fetch(ctx context.Context, req *kmsg.FetchRequest) (response, 
 	r.memory = membudget.From(ctx).Reserve(membudget.Streams)
 	got, err := f.poll(ctx)
 	if err != nil {
+		// The call may have waited for the first ready node, which the proxy then found to be an older one.
+		if err := r.checkFetchVersion(); err != nil {
+			return nil, err
+		}
 		r.conn.fetches.backlogAt = ""
 		return f.refuse(r.readFailureCode(ctx, err)), nil
 	}
@@ -77,8 +85,15 @@ func (r *request) readFailureCode(ctx context.Context, err error) int16 {
 	return r.code(err, "")
 }
 
-func (r *request) newFetchCall(req *kmsg.FetchRequest) *fetchCall {
-	f := &fetchCall{request: r, asked: req, deadline: time.Now().Add(time.Duration(req.MaxWaitMillis) * time.Millisecond)}
+func (r *request) newFetchCall(ctx context.Context, req *kmsg.FetchRequest) (*fetchCall, error) {
+	if err := r.checkFetchVersion(); err != nil {
+		return nil, err
+	}
+	f := &fetchCall{request: r, asked: req}
+	if err := f.selectTopics(ctx); err != nil {
+		return nil, err
+	}
+	f.topics = fetchedTopicsOf(&f.node)
 	f.node.MinBytes = uint32(max(req.MinBytes, 0))
 	f.node.MaxBytes = uint32(max(req.MaxBytes, 0))
 	f.node.Version = int32(r.version)
@@ -86,11 +101,10 @@ func (r *request) newFetchCall(req *kmsg.FetchRequest) *fetchCall {
 	rotation := 0 // how many of the client's first partitions the node gets last
 	var all []*nodev1.FetchPartitionsRequest_Partition
 	for i, t := range req.Topics {
-		f.node.Topics = append(f.node.Topics, []byte(t.Topic))
 		partitions := make([]nodev1.FetchPartitionsRequest_Partition, len(t.Partitions))
 		for j := range partitions {
 			p := &t.Partitions[j]
-			if p.Partition == state.firstPartition && t.Topic == state.firstTopic {
+			if state.first != nil && *state.first == (fetchedPartition{f.topics[i], p.Partition}) {
 				rotation = len(all)
 			}
 			partitions[j] = nodev1.FetchPartitionsRequest_Partition{
@@ -104,7 +118,8 @@ func (r *request) newFetchCall(req *kmsg.FetchRequest) *fetchCall {
 	for i := range f.indexes {
 		f.indexes[i] = (i + rotation) % len(all)
 	}
-	return f
+	f.deadline = time.Now().Add(state.backlogs.shortenWait(f, time.Duration(req.MaxWaitMillis)*time.Millisecond))
+	return f, nil
 }
 
 // poll asks the nodes until a response is ready, or the client's wait is over. It holds no memory while it waits for
@@ -168,16 +183,17 @@ func (f *fetchCall) ask(ctx context.Context, capacity int, wait time.Duration) (
 
 // remember prepares the connection's next request.
 func (f *fetchCall) remember(got *consume.FetchedPartitions) {
-	var state fetchState
+	state := &f.conn.fetches
+	state.backlogAt = ""
 	if hasBacklog(got) {
 		state.backlogAt = f.servedBy
 	}
+	state.first = nil
 	if got.NextFirst != nil {
 		p := f.node.Partitions[got.GetNextFirst()%uint32(len(f.node.Partitions))]
-		state.firstTopic = string(f.node.Topics[p.GetTopic()])
-		state.firstPartition = p.GetPartition()
+		state.first = new(f.topics.keyOf(p))
 	}
-	f.conn.fetches = state
+	state.backlogs.note(f, got)
 }
 
 // hasBacklog reports whether the node of a response should serve the next one too. Another node may be able to serve a
@@ -202,7 +218,7 @@ func (f *fetchCall) newResponse() (*kmsg.FetchResponse, []kmsg.FetchResponseTopi
 			blank.Partition = t.Partitions[i].Partition
 			all = append(all, blank)
 		}
-		resp.Topics = append(resp.Topics, kmsg.FetchResponseTopic{Topic: t.Topic, Partitions: all[start:]})
+		resp.Topics = append(resp.Topics, kmsg.FetchResponseTopic{Topic: t.Topic, TopicID: t.TopicID, Partitions: all[start:]})
 	}
 	return resp, all
 }
@@ -225,7 +241,7 @@ func (f *fetchCall) respond(got *consume.FetchedPartitions) response {
 	for i, p := range got.GetPartitions() {
 		out := &all[f.indexes[i]]
 		if err := kafkaerr.FromProto(p.GetError()); err != nil {
-			out.ErrorCode = f.code(err, f.asked.Topics[f.node.Partitions[i].GetTopic()].Topic)
+			out.ErrorCode = f.code(err, f.topicInLog(&f.asked.Topics[f.node.Partitions[i].GetTopic()]))
 			continue
 		}
 		out.HighWatermark = int64(p.GetNext())

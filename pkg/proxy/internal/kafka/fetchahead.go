@@ -71,8 +71,8 @@ func (f *fetchCall) readAhead(last *consume.FetchedPartitions) {
 	}
 	memory := membudget.From(f.conn.ctx).Reserve(membudget.Streams)
 	size := fetchCopies*f.wantedBytes() + frameItemBytes*len(f.node.Partitions)
-	for _, name := range f.node.Topics {
-		size += frameItemBytes + len(name)
+	for _, t := range f.topics {
+		size += frameItemBytes + len(t.name)
 	}
 	// As much again must stay spare, or the responses of other clients would shrink for the sake of this one.
 	if !memory.TrySpare(2 * size) {
@@ -106,7 +106,7 @@ func (f *fetchCall) requestAfter(last *consume.FetchedPartitions) *nodev1.FetchP
 		})
 	}
 	return &nodev1.FetchPartitionsRequest{
-		Topics: f.node.Topics, Partitions: slices.Concat(waiting, served), Version: f.node.Version,
+		Topics: f.node.Topics, TopicIds: f.node.TopicIds, Partitions: slices.Concat(waiting, served), Version: f.node.Version,
 		MinBytes: uint32(max(f.asked.MinBytes, 0)), MaxBytes: f.node.MaxBytes, Capacity: uint32(f.wantedBytes()),
 		CanWait: true, // only a response that is ready has records
 	}
@@ -190,20 +190,16 @@ func matchPartitions(predicted, asked *nodev1.FetchPartitionsRequest) []int {
 
 // partitionQuery is what a request asks of one partition.
 type partitionQuery struct {
-	topic     string
-	partition int32
+	partition fetchedPartition
 	maxBytes  uint32
 	offset    int64
 }
 
 func queriesOf(req *nodev1.FetchPartitionsRequest) []partitionQuery {
-	names := make([]string, len(req.GetTopics()))
-	for i, name := range req.GetTopics() {
-		names[i] = string(name)
-	}
+	topics := fetchedTopicsOf(req)
 	queries := make([]partitionQuery, len(req.GetPartitions()))
 	for i, p := range req.GetPartitions() {
-		queries[i] = partitionQuery{names[p.GetTopic()], p.GetPartition(), p.GetMaxBytes(), p.GetOffset()}
+		queries[i] = partitionQuery{topics.keyOf(p), p.GetMaxBytes(), p.GetOffset()}
 	}
 	return queries
 }

@@ -73,7 +73,7 @@ func (g *aheadRig) reserved() int {
 	return g.budget.Usage(membudget.Streams).Reserved
 }
 
-func (g *aheadRig) label(topic string, offset int64) []byte {
+func (g *aheadRig) label(topic fetchedTopic, offset int64) []byte {
 	return fmt.Appendln(nil, topic, offset, g.changes.Load())
 }
 
@@ -87,7 +87,7 @@ func (g *aheadRig) serveNode(in, out any) error {
 	if first := req.GetPartitions()[0]; req.GetCapacity() > 0 && g.refusal.Load() == nil {
 		g.reads.Add(1)
 		records = make([]byte, aheadMinBytes)
-		copy(records, g.label(string(req.GetTopics()[first.GetTopic()]), first.GetOffset()))
+		copy(records, g.label(fetchedTopicsOf(req)[first.GetTopic()], first.GetOffset()))
 		resp.Partitions[0].Size = aheadMinBytes
 		resp.Partitions[0].AfterRecords = uint64(first.GetOffset() + 1)
 		time.Sleep(aheadReadTime)
@@ -117,7 +117,8 @@ func (g *aheadRig) fetchNext() time.Duration {
 			require.EqualValues(g.t, g.end.Load(), p.HighWatermark)
 		}
 		if len(p.RecordBatches) > 0 {
-			require.Equal(g.t, string(g.label(topic.Topic, asked.FetchOffset)), string(bytes.TrimRight(p.RecordBatches, "\x00")))
+			wanted := fetchedTopic{topic.Topic, topicIDsOf("c").fromKafka(topic.TopicID)}
+			require.Equal(g.t, string(g.label(wanted, asked.FetchOffset)), string(bytes.TrimRight(p.RecordBatches, "\x00")))
 			asked.FetchOffset++
 		}
 	}
@@ -162,6 +163,23 @@ func TestWhatWasReadAheadIsDropped(t *testing.T) {
 			})
 		})
 	}
+}
+
+// KF11
+func TestReadingAheadTellsTopicsApartByTheirIDs(t *testing.T) {
+	withAheadRig(t, func(t *testing.T, g *aheadRig) {
+		g.conn.ahead.drop()
+		g.conn.ahead = aheadState{}
+		g.version = fetchByIDVersion
+		for i := range g.next.Topics {
+			g.next.Topics[i].Topic = ""
+			g.next.Topics[i].TopicID = topicIDsOf("c").toKafka(uint64(10 + i))
+		}
+		g.fetchNext()
+		require.Zero(t, g.fetchNext())
+		g.next.Topics[1].TopicID = topicIDsOf("c").toKafka(20)
+		require.Equal(t, aheadReadTime, g.fetchNext())
+	})
 }
 
 func TestASlowReaderKeepsNoMemoryAndWastesFewReads(t *testing.T) {

@@ -55,7 +55,8 @@ var requestShapes = func() map[kmsg.Key][]shape {
 	return map[kmsg.Key][]shape{
 		kmsg.Fetch: {
 			i32, i32, i32, i32, i8, i32.since(7), i32.since(7),
-			structs(text, structs(i32, i32.since(9), i64, i32.since(12), i64.since(5), i32)), partitions.since(7), text.since(11),
+			structs(text.until(12), id.since(13), structs(i32, i32.since(9), i64, i32.since(12), i64.since(5), i32)),
+			structs(text.until(12), id.since(13), values(i32)).since(7), text.since(11),
 		},
 		kmsg.ListOffsets:             {i32, i8.since(2), structs(text, structs(i32, i32.since(4), i64)), i32.since(10)},
 		kmsg.Metadata:                {structs(id.since(10), text), i8.since(4), i8.since(8).until(10), i8.since(8)},

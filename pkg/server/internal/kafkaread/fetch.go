@@ -43,12 +43,13 @@ type fetch struct {
 type partition struct {
 	req   *nodev1.FetchPartitionsRequest_Partition
 	named *namedTopic
-	row   string
+	row   string // empty until its topic has a name
 
 	// As of the last lookup:
 	topic   catalog.Topic
 	lowest  record.Offset
 	grew    <-chan struct{}
+	missing error // this node lacks the partition or the offset
 	refusal error // every node would give it
 	fault   error // another node may do better
 
@@ -63,7 +64,7 @@ func (svc *Service) FetchPartitions(ctx context.Context, in *call.Frame) (_ *cal
 	}
 	in.LongPoll = f.req.GetWaitMs() > 0
 	f.deadline = time.Now().Add(min(call.Millis(f.req.GetWaitMs()), progress.MaxWait))
-	f.topics, err = permitTopics(f.by, f.req.GetTopics(), f.req.GetPartitions())
+	f.topics, err = f.selectTopics()
 	if err != nil {
 		return nil, err
 	}
@@ -74,8 +75,7 @@ func (svc *Service) FetchPartitions(ctx context.Context, in *call.Frame) (_ *cal
 	}
 	f.partitions = make([]partition, len(f.req.GetPartitions()))
 	for i, req := range f.req.GetPartitions() {
-		named := &f.topics[req.GetTopic()]
-		f.partitions[i] = partition{req: req, named: named, row: named.row(req.GetPartition())}
+		f.partitions[i] = partition{req: req, named: &f.topics[req.GetTopic()]}
 	}
 	// Without this wait, a client that moves to a slower node would see a high watermark go back.
 	f.position = record.Position(f.req.GetMinPosition())
@@ -123,31 +123,33 @@ func (f *fetch) lookUp(ctx context.Context) error {
 	return cmp.Or(err, checkLoads())
 }
 
-func (f *fetch) lookUpLocally(isConfirmed bool) (isAnyMissing bool, err error) {
+func (f *fetch) lookUpLocally(isConfirmed bool) (isAnyMissing bool, _ error) {
+	if err := f.lookUpIDs(); err != nil {
+		return false, err
+	}
+	for i := range f.partitions {
+		if err := f.lookUpPartition(&f.partitions[i]); err != nil {
+			return false, err
+		}
+	}
+	// Partitions are found by name, and a new topic may have taken a name meanwhile. Unless the id still exists, the client
+	// would get that topic's records at its old offsets.
+	if err := f.lookUpIDs(); err != nil {
+		return false, err
+	}
 	for i := range f.partitions {
 		p := &f.partitions[i]
 		p.refusal = p.named.refusal
 		p.fault = nil
-		if p.refusal != nil {
-			continue
+		if p.named.lacksID {
+			p.missing = errUnknownID
 		}
-		var missing error
-		p.topic, p.grew, err = f.Catalog.Watch(p.row)
-		switch {
-		case errors.Is(err, catalog.ErrNotFound):
-			missing = p.named.notFound(p.req.GetPartition())
-		case err != nil:
-			return false, err
-		default:
-			p.lowest = f.lowest.of(f.Catalog, &p.topic)
-			missing = p.checkOffset()
-		}
-		if missing == nil {
+		if p.refusal != nil || p.missing == nil {
 			continue
 		}
 		isAnyMissing = true
 		if isConfirmed {
-			p.refusal = missing
+			p.refusal = p.missing
 		} else {
 			p.fault = f.Progress.BehindError()
 		}
@@ -158,11 +160,36 @@ func (f *fetch) lookUpLocally(isConfirmed bool) (isAnyMissing bool, err error) {
 	return isAnyMissing, nil
 }
 
+// lookUpPartition finds a partition in this node's catalog, or notes what is missing.
+func (f *fetch) lookUpPartition(p *partition) (err error) {
+	if p.named.refusal != nil {
+		return nil
+	}
+	if p.named.lacksID {
+		p.missing = errUnknownID // this holds even if the id appears before its second lookup
+		return nil
+	}
+	if p.row == "" {
+		p.row = p.named.row(p.req.GetPartition())
+	}
+	p.topic, p.grew, err = f.Catalog.Watch(p.row)
+	switch {
+	case errors.Is(err, catalog.ErrNotFound):
+		p.missing = p.named.notFound(p.req.GetPartition())
+	case err != nil:
+		return err
+	default:
+		p.lowest = f.lowest.of(f.Catalog, &p.topic)
+		p.missing = p.checkOffset()
+	}
+	return nil
+}
+
 // checkOffset refuses an offset outside the partition, so that a high watermark covers the requested offset (KF5).
 func (p *partition) checkOffset() error {
 	if offset := p.req.GetOffset(); offset < int64(p.lowest) || offset > int64(p.topic.Next) {
-		return kafkaerr.New(kerr.OffsetOutOfRange, "offset %d is out of range: partition %d begins at %d, and its next offset is %d",
-			offset, p.req.GetPartition(), p.lowest, p.topic.Next)
+		return kafkaerr.New(kerr.OffsetOutOfRange, "offset %d is out of range: partition %d of topic %q begins at %d, and its next offset is %d",
+			offset, p.req.GetPartition(), p.named.name, p.lowest, p.topic.Next)
 	}
 	return nil
 }
@@ -170,8 +197,8 @@ func (p *partition) checkOffset() error {
 // renewGrants checks the permissions again if the rules have changed.
 func (f *fetch) renewGrants() {
 	for i := range f.topics {
-		if t := &f.topics[i]; t.refusal == nil && t.by.Grant.IsStale() {
-			t.by, t.refusal = f.by.Permit(t.name)
+		if t := &f.topics[i]; t.name != "" && t.refusal == nil && t.by.Grant.IsStale() {
+			t.permit(f.by, len(f.req.GetTopicIds()) > 0)
 		}
 	}
 }
@@ -222,7 +249,7 @@ func (f *fetch) awaitEvent(ctx context.Context) error {
 	add(bounded.Done())
 	add(f.Streams.Stopping())
 	for i := range f.topics {
-		if t := &f.topics[i]; t.refusal == nil {
+		if t := &f.topics[i]; t.name != "" && t.refusal == nil {
 			add(t.by.Grant.Changed()) // the first grant is the oldest
 			break
 		}
