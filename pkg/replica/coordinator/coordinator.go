@@ -141,6 +141,10 @@ func ask[T any](ctx context.Context, c *Coordinator, name string, size int, serv
 	}
 	w := make(waiter[T], 1)
 	queued := &call{size: size, fail: w.fail, serve: func(g *group) {
+		// A proxy cancels an abandoned join, and then removes its member. If the join came second, that member would stay.
+		if ctx.Err() != nil {
+			return
+		}
 		if err := serve(g, w); err != nil {
 			refuse(g, w, err)
 		}
