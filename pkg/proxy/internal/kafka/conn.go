@@ -44,10 +44,12 @@ type conn struct {
 	produces  produceState
 	fetches   fetchState
 	ahead     aheadState
+	invitedID string       // the member id that it has got with MEMBER_ID_REQUIRED, until that member is in a generation
 	listBytes atomic.Int64 // the Windows that its Produce requests hold for their lists of partitions
 
 	raw           net.Conn
 	secure        net.Conn // raw, or TLS over it
+	inbox         inbox    // reads secure
 	in            *bufio.Reader
 	reads, writes *watchdog
 	pending       chan pendingRequest
@@ -67,6 +69,11 @@ type conn struct {
 	end    context.CancelCauseFunc
 	mu     sync.Mutex
 	isIdle bool // the reader waits for a frame to begin; guarded by mu
+
+	// left ends when the client has closed the connection, even if some of its requests are still unread.
+	left context.Context //nolint:containedctx // an event
+	// abandoned ends when the leader is missing or has changed, after the client has left.
+	abandoned context.Context //nolint:containedctx // an event
 }
 
 // pendingRequest is a request that the reader has passed to the writer.
@@ -95,7 +102,7 @@ func (s *Server) serveConn(raw net.Conn, advertised string) {
 	defer s.metrics.connections.Dec()
 	c.host, c.port = splitAddress(cmp.Or(advertised, raw.LocalAddr().String()))
 	c.clientHost, _ = splitAddress(raw.RemoteAddr().String())
-	c.in = bufio.NewReaderSize(c.secure, readBufferBytes)
+	c.in = bufio.NewReaderSize(&c.inbox, readBufferBytes)
 	c.reads = newWatchdog(c, frameTimeout)
 	c.writes = newWatchdog(c, s.Patience(raw.RemoteAddr()).Timeout)
 	c.run()
@@ -109,10 +116,25 @@ func splitAddress(address string) (host string, port int32) {
 }
 
 func (c *conn) run() {
+	var leave, abandon context.CancelFunc
+	c.left, leave = context.WithCancel(context.Background())
+	c.abandoned, abandon = context.WithCancel(context.Background())
+	defer abandon()
+	defer context.AfterFunc(c.left, func() {
+		c.server.awaitLeaderChange(c.abandoned)
+		abandon()
+	})()
+	c.inbox.open(c.secure, leave)
+	defer c.inbox.close()
+	defer c.abort(nil) // it ends the inbox's read
+
 	defer context.AfterFunc(c.ending, c.interruptIdleReader)()
 	var writer sync.WaitGroup
 	writer.Go(c.writeResponses)
 	c.end(c.readRequests())
+	// During a drain, the pending requests must still learn that their client has moved on to another proxy.
+	_ = c.raw.SetReadDeadline(time.Time{}) // it fails only on a closed connection
+	c.inbox.watch()
 	close(c.pending)
 	writer.Wait()
 
@@ -158,6 +180,7 @@ func (c *conn) identify(token string) error {
 	if err := c.memory.Require(membudget.ConnBytes + readBufferBytes); err != nil {
 		return err
 	}
+	c.inbox.grow(who.Account)
 	// The peer selects the connection's session.
 	ctx := who.NewContext(peer.NewContext(c.server.closed, &peer.Peer{Addr: c.raw.RemoteAddr()}))
 	c.principal, err = c.server.Relay.Principal(ctx)
@@ -179,10 +202,10 @@ func (c *conn) readRequests() error {
 	}
 	var last pendingRequest
 	for {
-		// Reading ahead shows at once that the client of a long poll has left.
 		if err := c.awaitFrame(); err != nil {
 			return err
 		}
+		arrived := c.inbox.lastArrival()
 		if last.request != nil && (last.api.start == nil || c.listBytes.Load() > maxListBytes) {
 			<-last.done
 		}
@@ -193,6 +216,7 @@ func (c *conn) readRequests() error {
 		if err != nil {
 			return err
 		}
+		r.arrived = arrived
 		if last.request != nil && r.api.start == nil {
 			// Its memory would otherwise be idle for as long as the produces are held.
 			<-last.done

@@ -29,9 +29,16 @@ func (r *request) joinGroup(ctx context.Context, req *kmsg.JoinGroupRequest) (re
 	if err == nil || errors.Is(err, kerr.MemberIDRequired) {
 		resp.MemberID = string(join.GetMember().GetId())
 	}
+	if r.leavesGhost(ctx, join, resp) {
+		r.removeGhost(join)
+	}
+	if errors.Is(err, kerr.MemberIDRequired) {
+		r.conn.invitedID = resp.MemberID
+	}
 	if resp.ErrorCode != 0 {
 		return resp, nil
 	}
+	r.conn.invitedID = ""
 	resp.Generation = joined.GetGeneration()
 	resp.ProtocolType = new(req.ProtocolType)
 	resp.Protocol = new(string(joined.GetProtocol()))
@@ -43,6 +50,29 @@ func (r *request) joinGroup(ctx context.Context, req *kmsg.JoinGroupRequest) (re
 		})
 	}
 	return resp, nil
+}
+
+// leavesGhost reports whether a join that has ended may have added a member that no client will speak for. The group would
+// wait a whole session for such a member, and might even make it its leader.
+//
+// A member that has been in a generation stays, since its client may still work on its partitions, and return on another
+// connection. So does a static member, which its client's next join replaces.
+func (r *request) leavesGhost(ctx context.Context, join *nodev1.JoinGroupRequest, resp *kmsg.JoinGroupResponse) bool {
+	wasSent := r.servedBy != ""
+	if !wasSent || len(join.GetMember().GetInstanceId()) > 0 {
+		return false
+	}
+	if r.conn.inbox.hasEnded() {
+		return join.GetIsNew() || string(join.GetMember().GetId()) == r.conn.invitedID
+	}
+	// A drain ends the join with a response that has no id. So does an outage, but then no leader could remove the member.
+	return resp.MemberID == "" && ctx.Err() != nil && !r.isOverdue()
+}
+
+// removeGhost leaves the group in the name of the join's member.
+func (r *request) removeGhost(join *nodev1.JoinGroupRequest) {
+	ghost := kmsg.LeaveGroupRequestMember{MemberID: string(join.GetMember().GetId())}
+	_, _ = r.removeMembers(r.conn.ctx, string(join.GetGroup()), []kmsg.LeaveGroupRequestMember{ghost}) // after an error, its session ends it
 }
 
 func (r *request) joinOf(req *kmsg.JoinGroupRequest) *nodev1.JoinGroupRequest {

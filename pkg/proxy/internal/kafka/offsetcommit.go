@@ -3,14 +3,25 @@ package kafka
 import (
 	"cmp"
 	"context"
+	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"google.golang.org/grpc"
 
+	"github.com/logd-io/logd/internal/rpc/kafkaerr"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/proxy/leader"
 	"github.com/logd-io/logd/pkg/record"
 )
+
+// lastCommitTime is how long after its arrival a commit may still go to the leader although its client has left. Clients
+// send a last commit and close at once. One that has waited longer may be followed by a newer commit.
+const lastCommitTime = time.Second
+
+var errCommitDropped = kafkaerr.New(kerr.NotCoordinator,
+	"the commit was delayed, and could replace a later one: its client has closed the connection, or has sent too much behind it")
 
 func (r *request) offsetCommit(ctx context.Context, req *kmsg.OffsetCommitRequest) (response, error) {
 	resp := kmsg.NewPtrOffsetCommitResponse()
@@ -49,8 +60,22 @@ func (r *request) offsetCommitChunk(ctx context.Context, req *kmsg.OffsetCommitR
 	if req.InstanceID != nil {
 		commit.InstanceId = offsetName(*req.InstanceID)
 	}
-	wasRepeated, err := r.offsetCall(ctx, leader.Repeatable, nodev1.Kafka_CommitOffsets_FullMethodName, commit, got)
-	if wasRepeated && (err != nil || len(got.GetRefusals()) > 0) {
+	var attempts int
+	var dropped error
+	isHeld := r.Relay.Tables.Load().Leader == nil
+	call := r.leaderCall(leader.Repeatable)
+	err := call.Run(ctx, r.principal, func(ctx context.Context, conn grpc.ClientConnInterface) error {
+		attempts++
+		isDelayed := isHeld || attempts > 1 || r.age() > lastCommitTime
+		if isDelayed && r.conn.inbox.mayHaveEnded() {
+			// The client may have committed a later offset since, on another connection or through another proxy (KF14).
+			dropped = errCommitDropped
+			return nil
+		}
+		return conn.Invoke(ctx, nodev1.Kafka_CommitOffsets_FullMethodName, commit, got, grpc.StaticMethod())
+	})
+	err = cmp.Or(dropped, err, kafkaerr.FromProto(got.GetError()))
+	if call.IsOutcomeUnknown() && (err != nil || len(got.GetRefusals()) > 0) {
 		// A refusal says that nothing has changed, but the first attempt may have come before its cause. The client's retry gets it.
 		return apierr.OutcomeUnknown{}
 	}

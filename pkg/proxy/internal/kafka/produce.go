@@ -28,7 +28,10 @@ const (
 	produceMaxMessages = 16
 )
 
-var errProduceLate error = apierr.Overloaded{Why: "the request has waited for most of its timeout: produce less, or raise request.timeout.ms"}
+var (
+	errProduceLate   error = apierr.Overloaded{Why: "the request has waited for most of its timeout: produce less, or raise request.timeout.ms"}
+	errProduceUnheld error = apierr.NotSent{Why: "the proxy has had no leader for longer than produce.hold_timeout"}
+)
 
 // produceRequest is a Produce request, of which only one partition's batch is in memory as the client sent it.
 type produceRequest struct {
@@ -77,10 +80,10 @@ func (r *request) produce(ctx context.Context) (finish, error) {
 	}
 	p.readOptions()
 	if p.acks != 0 {
-		// After its timeout the client sends the request again, so a longer wait would append batches twice. A fifth of the
-		// time is left for the commit.
+		// After its timeout the client sends the request again, so a longer wait would append batches twice. The client's
+		// clock has also run while the request waited behind earlier ones. A fifth of the time is left for the commit.
 		var endWaits context.CancelFunc
-		ctx, endWaits = context.WithTimeoutCause(ctx, max(p.timeout/5*4, time.Second), errProduceLate)
+		ctx, endWaits = context.WithTimeoutCause(ctx, max(p.timeout/5*4, time.Second)-r.age(), errProduceLate)
 		defer endWaits()
 	}
 	for left := p.readCount(); left > 0 && p.frame.err == nil; left-- {
@@ -181,6 +184,9 @@ func (p *produceRequest) appendBatch(ctx context.Context, topic string, partitio
 	producer.SentBytes = uint32(size)
 	// This precedes the refusals below, after which the client may send the same sequence again.
 	partition.ticket = p.conn.produces.begin(name, &producer, header.Count())
+	if !p.canHold(&producer) {
+		return errProduceUnheld
+	}
 	if err := p.admit(ctx, size-ingest.HeaderBytes); err != nil {
 		return err
 	}
@@ -195,6 +201,18 @@ func (p *produceRequest) appendBatch(ctx context.Context, topic string, partitio
 	batch.Parts[0].Kafka = &producer
 	p.call.Append(batch.Parts, batch.Buffer, batch.Memory)
 	return nil
+}
+
+// canHold reports whether a batch may wait for a leader, if there is none.
+//
+// An idempotent batch waits only during the first hold timeout of an outage, and its producer retries later ones. If such a
+// batch expires in Java's producer during its first attempt, that producer leaves a gap in its sequence. It then writes
+// nothing to the partition until the next batch has expired too, up to two minutes later.
+func (p *produceRequest) canHold(producer *record.KafkaBatch) bool {
+	if producer.IsIdempotent() {
+		return p.outage.duration() < p.Relay.HoldTimeout
+	}
+	return !p.isOverdue()
 }
 
 // admit decides whether a payload is read. A client above its rate waits here, where it holds no buffer.

@@ -31,7 +31,8 @@ type request struct {
 	version   int16
 	clientID  string
 	principal string
-	servedBy  string // the node that was asked last
+	servedBy  string    // the node that was asked last
+	arrived   time.Time // when its first byte reached this machine, as far as the connection's inbox knows
 
 	// body is the rest of the frame. Only a pipelined API reads it itself. The client has a limited time for it, which
 	// runs only during reads.
@@ -75,13 +76,20 @@ func (r *request) begin() (finish, error) {
 }
 
 func (r *request) serve(ctx context.Context, req kmsg.Request) (response, error) {
-	if !r.api.canWait {
-		return r.api.serve(r, ctx, req)
-	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(r.conn.ending, cancel)()
+	defer r.cancelIfAbandoned(cancel)()
+	defer r.cancelIfOverdue(ctx, cancel)()
+	defer r.closeIfUnserved()
 	return r.api.serve(r, ctx, req)
+}
+
+// age returns the time since the request has arrived, or 0 if that is unknown.
+func (r *request) age() time.Duration {
+	if r.arrived.IsZero() {
+		return 0
+	}
+	return time.Since(r.arrived)
 }
 
 // admit waits until the limits on calls allow the request. Kafka's clients expect a delay at a quota, and no error.
@@ -149,7 +157,7 @@ func (r *request) outcome(err error, subject string) (code int16, message *strin
 	if r.firstCode == nil {
 		r.firstCode = found
 	}
-	why := kafkaerr.Message(err)
+	why := kafkaerr.Message(r.explainEnd(err))
 	if !isRoutine(found) {
 		if dropped, ok := r.refusals.AllowFrom(refusalLines, refusalKind{r.api.key, found.Code}, r.principal+"/"+r.clientID); ok {
 			r.Logger.Warn("refused a Kafka request", loglimit.WithDropped([]any{

@@ -48,17 +48,19 @@ type Server struct {
 
 	apis     []api
 	metrics  *metrics
+	outage   outage
 	refusals loglimit.Limiter[refusalKind]
 	closings loglimit.Limiter[struct{}]
 
 	draining, closed context.Context //nolint:containedctx // events, not request contexts
 	drain, close     context.CancelFunc
 
-	mu      sync.Mutex // orders a new connection and Drain
-	serving sync.WaitGroup
+	mu       sync.Mutex // orders a new connection and Drain
+	serving  sync.WaitGroup
+	watching sync.WaitGroup
 }
 
-// New returns a Server. It starts no goroutine.
+// New returns a Server, which watches the routing tables until Close.
 func New(cfg Config) (*Server, error) {
 	m, err := newMetrics(cfg.Registerer)
 	if err != nil {
@@ -67,6 +69,7 @@ func New(cfg Config) (*Server, error) {
 	s := &Server{Config: cfg, apis: servedAPIs(), metrics: m}
 	s.closed, s.close = context.WithCancel(context.Background())
 	s.draining, s.drain = context.WithCancel(s.closed)
+	s.watching.Go(func() { s.outage.watch(s.closed, cfg.Relay.Tables) })
 	return s, nil
 }
 
@@ -99,4 +102,5 @@ func (s *Server) Drain() {
 func (s *Server) Close() {
 	s.close()
 	s.Drain()
+	s.watching.Wait()
 }

@@ -90,5 +90,6 @@ func (w *watchdog) check() {
 // blocksOthers reports whether closing the connection would free memory that is short. Expansion is freed without the client.
 func (w *watchdog) blocksOthers(use membudget.Use) bool {
 	memory := w.conn.server.Memory
-	return memory.IsContended(use) || w.conn.listBytes.Load() > 0 && memory.IsContended(membudget.Windows)
+	hasWindows := w.conn.listBytes.Load() > 0 || w.conn.inbox.hasMemory()
+	return memory.IsContended(use) || hasWindows && memory.IsContended(membudget.Windows)
 }
