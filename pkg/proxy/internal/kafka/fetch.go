@@ -79,7 +79,7 @@ func (r *request) fetch(ctx context.Context, req *kmsg.FetchRequest) (response, 
 
 // readFailureCode returns the code for all partitions of a read that has failed as a whole.
 func (r *request) readFailureCode(ctx context.Context, err error) int16 {
-	if ctx.Err() != nil {
+	if ctx.Err() != nil && !r.isOverdue() {
 		return kerr.NotLeaderForPartition.Code // a client that leaves and a drain are not worth a line in the log
 	}
 	return r.code(err, "")
