@@ -100,7 +100,10 @@ type Listener struct {
 	// Accept tokens without TLS, on any address. Whoever can read the traffic gets the tokens and the records, so use
 	// it only behind a TLS load balancer or on a private container network. Needs token_file.
 	AllowPlaintext bool `hcl:"allow_plaintext,optional"`
-	TLS            TLS  `hcl:"tls,block"`
+	// The oldest version of TLS that gRPC, HTTP and Kafka's clients may use: "1.3", or "1.2" with ECDHE and AEAD cipher
+	// suites only. Nodes and admin ports always need 1.3. Empty: "1.3".
+	TLSMinVersion string `hcl:"tls_min_version,optional"`
+	TLS           TLS    `hcl:"tls,block"`
 }
 
 // IsAuthenticated returns whether clients need a certificate or a token. Otherwise they all share one principal.

@@ -17,6 +17,9 @@ func (t TLS) IsZero() bool { return t == TLS{} }
 
 // authentication checks how the clients of a listener prove their identity.
 func (v *validator) authentication(l Listener) {
+	if l.TLSMinVersion != "" {
+		v.oneOf("listener.tls_min_version", l.TLSMinVersion, "1.2", "1.3")
+	}
 	switch {
 	case l.AllowPlaintext && !l.TLS.IsZero():
 		v.add("listener.allow_plaintext", "the listener also has a tls block: remove one of them")

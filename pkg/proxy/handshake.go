@@ -1,7 +1,6 @@
 package proxy
 
 import (
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -32,25 +31,27 @@ func refuseProtocol(conn net.Conn, why string) error {
 // protocolDetector is the handshake that finds out which protocol a client speaks. It succeeds for gRPC,
 // and returns an *httpHandoff for the HTTP API.
 type protocolDetector struct {
-	tls     *tls.Config     // nil: plaintext
+	tls     *clientTLS      // nil: plaintext
 	source  *tlsconf.Source // of tls
 	http    bool            // the HTTP API is enabled
 	tokens  bool            // clients need no certificate
 	streams int             // limit of concurrent streams on an HTTP/2 connection of the HTTP API
+
+	kafkaRemedy string // for the log, if a Kafka client connects
 }
 
 // newProtocolDetector returns the handshake of the listener. If source is nil, it is plaintext.
 func (p *Proxy) newProtocolDetector(source *tlsconf.Source) protocolDetector {
-	g := protocolDetector{source: source, http: p.cfg.Listener.HTTP, tokens: p.tokens != nil, streams: p.httpStreams()}
+	g := protocolDetector{source: source, http: p.cfg.Listener.HTTP, tokens: p.tokens != nil, streams: p.httpStreams(), kafkaRemedy: p.kafkaRemedy()}
 	switch {
 	case source == nil:
 		return g
 	case g.tokens:
-		g.tls = source.TokenServer(g.http, tlsconf.RoleClient, tlsconf.RoleAdmin)
+		g.tls = p.newClientTLS(source.TokenServer(g.http, tlsconf.RoleClient, tlsconf.RoleAdmin))
 	case g.http:
-		g.tls = source.SharedServer(false, tlsconf.RoleClient, tlsconf.RoleAdmin)
+		g.tls = p.newClientTLS(source.SharedServer(false, tlsconf.RoleClient, tlsconf.RoleAdmin))
 	default:
-		g.tls = source.Server([]string{tlsconf.ALPNgRPC}, tlsconf.RoleClient, tlsconf.RoleAdmin)
+		g.tls = p.newClientTLS(source.Server([]string{tlsconf.ALPNgRPC}, tlsconf.RoleClient, tlsconf.RoleAdmin))
 	}
 	return g
 }
@@ -67,6 +68,9 @@ func (*httpHandoff) Error() string { return "the client speaks HTTP, not gRPC" }
 func (g protocolDetector) handshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	prefix, err := readPrefix(raw)
 	if err != nil {
+		return nil, nil, err
+	}
+	if err := g.refuseKafka(prefix); err != nil {
 		return nil, nil, err
 	}
 	conn := &replayConn{raw, prefix}
@@ -96,22 +100,22 @@ func (g protocolDetector) handshake(raw net.Conn) (net.Conn, credentials.AuthInf
 }
 
 func (g protocolDetector) handshakeTLS(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	// The callback writes a variable of this handshake, so concurrent ones cannot share the configuration.
-	conf := g.tls.Clone()
-	mayBeHTTP := false
-	conf.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
-		mayBeHTTP = g.http && tlsconf.IsHTTPClient(hello)
-		return g.tls.GetConfigForClient(hello)
+	secure, hello, err := g.tls.handshake(raw)
+	mayBeKafka := hello != nil && len(hello.SupportedProtos) == 0 // Kafka's clients name no protocol
+	if _, lacksProtocol := errors.AsType[*tlsconf.ALPNError](err); lacksProtocol && mayBeKafka {
+		return nil, nil, fmt.Errorf("%w; if this is a Kafka client, %s", err, g.kafkaRemedy)
 	}
-	secure := tls.Server(raw, conf)
-	if err := secure.Handshake(); err != nil {
+	if err != nil {
 		return nil, nil, err
 	}
 	state := secure.ConnectionState()
 	id, _ := g.source.Peer(state) // empty without a certificate
 	info := &grpcClient{certName: id.Name}
-	if !mayBeHTTP {
+	if !g.http || !tlsconf.IsHTTPClient(hello) {
 		return secure, info, nil
+	}
+	if mayBeKafka {
+		return nil, nil, g.handOffUnlessKafka(secure, id.Name)
 	}
 	if state.NegotiatedProtocol != tlsconf.ALPNgRPC {
 		return nil, nil, &httpHandoff{secure, id.Name}
@@ -124,11 +128,25 @@ func (g protocolDetector) handshakeTLS(raw net.Conn) (net.Conn, credentials.Auth
 	return conn, info, err
 }
 
-// readPrefix reads until conn has sent the preface or something else. A whole HTTP/1.0 request can be shorter than the
-// preface. It reads ahead, because closing a connection with unread bytes can discard a refusal.
+// handOffUnlessKafka reads the first bytes of a TLS client that has named no protocol. It returns an *httpHandoff, or why
+// the connection ends.
+func (g protocolDetector) handOffUnlessKafka(secure net.Conn, certName string) error {
+	prefix, err := readPrefix(secure)
+	if err != nil {
+		return errors.Join(errUnused, err) // a load balancer's health check ends after the handshake
+	}
+	if err := g.refuseKafka(prefix); err != nil {
+		return err
+	}
+	return &httpHandoff{&replayConn{secure, prefix}, certName}
+}
+
+// readPrefix reads until conn has sent the preface, or enough of something else to tell its protocol. A whole HTTP/1.0
+// request can be shorter than the preface. It reads ahead, because closing a connection with unread bytes can discard a
+// refusal.
 func readPrefix(conn net.Conn) ([]byte, error) {
 	prefix := make([]byte, 0, 2<<10)
-	for len(prefix) < len(preface) && strings.HasPrefix(preface, string(prefix)) {
+	for isKafkaSize(prefix) || len(prefix) < len(preface) && strings.HasPrefix(preface, string(prefix)) {
 		n, err := conn.Read(prefix[len(prefix):cap(prefix)])
 		if n == 0 && err != nil {
 			return nil, err

@@ -26,7 +26,8 @@ var ErrKafkaListen = errors.New("kafka.listen")
 // kafkaListener is a bound entry of kafka.listen.
 type kafkaListener struct {
 	net.Listener
-	advertised string // empty: the local address of each connection
+	host       string // as written in the entry
+	advertised string // empty: the local address of each connection, or a name in the certificate
 }
 
 // listenKafka binds the addresses of Kafka's clients. before is Addrs.Kafka of the last run.
@@ -39,7 +40,8 @@ func (p *Proxy) listenKafka(before string) error {
 		if err != nil {
 			return fmt.Errorf("%w: %w", ErrKafkaListen, err)
 		}
-		p.kafkaListeners = append(p.kafkaListeners, kafkaListener{lis, advertised})
+		host, _, _ := net.SplitHostPort(address) // Listen has accepted it
+		p.kafkaListeners = append(p.kafkaListeners, kafkaListener{lis, host, advertised})
 		if isUnprotected(lis, p.cfg.Listener) {
 			return fmt.Errorf("%w: %s can be reached from outside this machine, so it needs TLS: bind a loopback address, or add a tls block to listener", ErrKafkaListen, lis.Addr())
 		}
@@ -85,22 +87,23 @@ func (p *Proxy) kafkaHandshake(source *tlsconf.Source) func(net.Conn) (net.Conn,
 	if source == nil {
 		return func(raw net.Conn) (net.Conn, *caller.Conn, error) { return raw, callersOf(raw, ""), nil }
 	}
-	conf := source.KafkaServer(p.tokens != nil, tlsconf.RoleClient, tlsconf.RoleAdmin)
-	var failures netlimit.Failures
+	clients := p.newClientTLS(source.KafkaServer(p.tokens != nil, tlsconf.RoleClient, tlsconf.RoleAdmin))
+	failures := &handshakeLog{logger: p.log.Named("kafka")}
+	names := &brokerNames{listeners: p.kafkaListeners, source: source, logger: p.log.Named("kafka")}
 	return func(raw net.Conn) (net.Conn, *caller.Conn, error) {
 		turn := p.bounds.turns.Begin(raw)
 		defer turn.End()
-		secure := tls.Server(turn, conf)
-		if err := secure.Handshake(); err != nil {
+		secure, _, err := clients.handshake(turn)
+		if err != nil {
 			if _, isPlaintext := errors.AsType[tls.RecordHeaderError](err); isPlaintext {
 				err = fmt.Errorf("this listener has TLS: set the client's security.protocol to SSL or SASL_SSL: %w", err)
 			}
 			p.bounds.calls.m.failedHandshakes.Inc()
-			failures.Log(p.log.Named("kafka"), raw.RemoteAddr(), tlsconf.Explain(err))
+			failures.failed(raw.RemoteAddr(), err)
 			return nil, nil, err
 		}
 		id, _ := source.Peer(secure.ConnectionState()) // empty without a certificate
-		return secure, callersOf(raw, id.Name), nil
+		return names.attach(secure), callersOf(raw, id.Name), nil
 	}
 }
 

@@ -127,7 +127,7 @@ func (b *bounds) run(ctx context.Context) error {
 func (p *Proxy) newServer(tls *tlsconf.Source, m *metrics, pass *passthrough) *rpcserver.Server {
 	limits := p.cfg.Limits
 	b := p.bounds
-	var failures netlimit.Failures
+	failures := &handshakeLog{logger: p.log}
 	handshakes := netlimit.Admission{
 		Handshakes: b.turns,
 		Failed: func(remote net.Addr, err error) {
@@ -136,7 +136,7 @@ func (p *Proxy) newServer(tls *tlsconf.Source, m *metrics, pass *passthrough) *r
 				return
 			}
 			m.failedHandshakes.Inc()
-			failures.Log(p.log, remote, tlsconf.Explain(err))
+			failures.failed(remote, err)
 		},
 	}
 	detector := p.newProtocolDetector(tls)

@@ -17,7 +17,7 @@ func (r *request) describeCluster(ctx context.Context, _ *kmsg.DescribeClusterRe
 	resp := kmsg.NewPtrDescribeClusterResponse()
 	resp.ClusterID = cluster
 	resp.ControllerID = brokerID
-	resp.Brokers = []kmsg.DescribeClusterResponseBroker{{NodeID: brokerID, Host: r.conn.host, Port: r.conn.port}}
+	resp.Brokers = []kmsg.DescribeClusterResponseBroker{{NodeID: brokerID, Host: r.conn.brokerHost(), Port: r.conn.port}}
 	return resp, nil
 }
 

@@ -18,11 +18,12 @@ const (
 // findCoordinator names this proxy for every group. The group's own calls check its name and the permission.
 func (r *request) findCoordinator(_ context.Context, req *kmsg.FindCoordinatorRequest) (response, error) {
 	resp := kmsg.NewPtrFindCoordinatorResponse()
+	host := r.conn.brokerHost()
 	for _, key := range req.CoordinatorKeys {
-		resp.Coordinators = append(resp.Coordinators, r.coordinator(req.CoordinatorType, key))
+		resp.Coordinators = append(resp.Coordinators, r.coordinator(req.CoordinatorType, key, host))
 	}
 	if req.Version < 4 {
-		only := r.coordinator(req.CoordinatorType, req.CoordinatorKey)
+		only := r.coordinator(req.CoordinatorType, req.CoordinatorKey, host)
 		resp.ErrorCode = only.ErrorCode
 		resp.ErrorMessage = only.ErrorMessage
 		resp.NodeID = only.NodeID
@@ -32,11 +33,11 @@ func (r *request) findCoordinator(_ context.Context, req *kmsg.FindCoordinatorRe
 	return resp, nil
 }
 
-func (r *request) coordinator(kind int8, key string) kmsg.FindCoordinatorResponseCoordinator {
+func (r *request) coordinator(kind int8, key, host string) kmsg.FindCoordinatorResponseCoordinator {
 	var err error
 	switch kind {
 	case coordinatorOfGroup:
-		return kmsg.FindCoordinatorResponseCoordinator{Key: key, NodeID: brokerID, Host: r.conn.host, Port: r.conn.port}
+		return kmsg.FindCoordinatorResponseCoordinator{Key: key, NodeID: brokerID, Host: host, Port: r.conn.port}
 	case coordinatorOfTransaction:
 		// With any other code, librdkafka keeps waiting.
 		err = kafkaerr.New(kerr.TransactionalIDAuthorizationFailed, "logd has no Kafka transactions")
