@@ -47,7 +47,7 @@ dev -nodes 5 -data-dir ./dev`,
 			fs.IntVar(&opt.PortBase, "port-base", 0, "first `port` on 127.0.0.1; the proxy and each node use ten ports")
 			kafkaFlag(fs, &opt.Kafka)
 			withSample := fs.Bool("sample", false, "add sample data, and keep producing and consuming a few records a second")
-			level := fs.String("log-level", "off", "`trace|debug|info|warn|error|off`. Default: off, since killing nodes causes many lines")
+			level := fs.String("log-level", "", "`trace|debug|info|warn|error|off`. Default: only why a client was refused, since killing nodes causes many lines")
 			return func(ctx context.Context, _ []string) error {
 				if opt.Nodes < 1 {
 					return cli.Usagef("-nodes %d: use at least 1", opt.Nodes)
@@ -60,7 +60,7 @@ dev -nodes 5 -data-dir ./dev`,
 					env.Stdout = crlfWriter{env.Stdout}
 					env.Stderr = crlfWriter{env.Stderr}
 				}
-				logger, err := telemetry.NewLogger(telemetry.LogOptions{Name: "dev", Level: *level, Format: "text", Output: env.Stderr})
+				logger, err := devLogger(*level, env.Stderr)
 				if err != nil {
 					return &cli.UsageError{Err: err}
 				}
@@ -69,6 +69,15 @@ dev -nodes 5 -data-dir ./dev`,
 			}
 		},
 	}
+}
+
+// devLogger returns the logger for the flag -log-level, which may be empty.
+func devLogger(level string, out io.Writer) (*telemetry.Logger, error) {
+	if level == "" {
+		level = "warn"
+		out = dev.Refusals{Out: out}
+	}
+	return telemetry.NewLogger(telemetry.LogOptions{Name: "dev", Level: level, Format: "text", Output: out})
 }
 
 // kafkaFlag adds the flag -kafka for proxies that have neither TLS nor tokens.
