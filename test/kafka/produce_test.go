@@ -122,7 +122,7 @@ func TestProduce(t *testing.T) {
 	// KF3
 	run("no batch overtakes a refused first one", func(t *testing.T, conn *rawConn, topic string) {
 		second := kafkabatch.Request(topic, producedPair(2).From(1, 0, 102))
-		conn.send(kafkabatch.Request(topic, kafkabatch.Zeros(2, record.MaxBytes).From(1, 0, 100)))
+		conn.send(kafkabatch.Request(topic, kafkabatch.Zeros(2, record.MaxProduceBatch).From(1, 0, 100)))
 		conn.send(second)
 		requireProduceError(conn, kerr.RecordListTooLarge)
 		requireProduceError(conn, kerr.OutOfOrderSequenceNumber)

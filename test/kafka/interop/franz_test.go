@@ -27,7 +27,7 @@ type franzGap struct {
 var (
 	lacksShareGroups  = franzGap{"share groups", "SKIP", "does not support share groups"}
 	lacksOffsetsTopic = franzGap{"`__consumer_offsets`", "FAIL", "__consumer_offsets is not in metadata"}
-	lacksLargeRecords = franzGap{"records above 1,020 KiB", "FAIL", "_TOO_LARGE"}
+	lacksLargeRecords = franzGap{"records above 8 MiB", "FAIL", "_TOO_LARGE"}
 )
 
 var franzGaps = map[string]franzGap{

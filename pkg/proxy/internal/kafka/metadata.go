@@ -35,7 +35,7 @@ func (r *request) metadata(ctx context.Context, req *kmsg.MetadataRequest) (resp
 			err = list.addNamed(ctx, req.Topics, req.AllowAutoTopicCreation || r.version < 4)
 		}
 		resp := kmsg.NewPtrMetadataResponse()
-		resp.Brokers = []kmsg.MetadataResponseBroker{{NodeID: brokerID, Host: r.conn.host, Port: r.conn.port}}
+		resp.Brokers = []kmsg.MetadataResponseBroker{{NodeID: brokerID, Host: r.conn.brokerHost(), Port: r.conn.port}}
 		resp.ClusterID = &cluster
 		resp.ControllerID = brokerID
 		resp.Topics = list.topics
