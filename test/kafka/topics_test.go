@@ -64,7 +64,7 @@ func TestTopicSettingsAgreeInBothProtocols(t *testing.T) {
 	c.createTopic("users", 1, "cleanup.policy=compact", "retention.ms=1500")
 	requireNative(client.KeysNewest, 0)
 	a.is(nil, a.alter("users", "cleanup.policy=compact,delete"))
-	a.is(kerr.InvalidConfig, a.alter("users", "retention.ms=1", "message.timestamp.type=LogAppendTime"))
+	a.is(kerr.InvalidConfig, a.alter("users", "retention.ms=1", "message.timestamp.type=AppendTime"))
 	requireNative(client.KeysNewest, 2)
 
 	_, err := users.SetRetention(t.Context(), time.Hour)

@@ -117,10 +117,15 @@ func isTemporary(info apierr.Info) bool {
 // refusal gets a code that Java does not retry.
 const FieldFirstRecord = "first_record"
 
+// FieldTimestamp is the field that a refusal names if a record's timestamp is outside the bounds of its topic.
+const FieldTimestamp = "record_timestamp"
+
 func (k Kind) invalid(info apierr.Info) *kerr.Error {
 	switch {
 	case info.Metadata[apierr.KeyField] == FieldFirstRecord:
 		return kerr.RecordListTooLarge
+	case info.Metadata[apierr.KeyField] == FieldTimestamp:
+		return kerr.InvalidTimestamp
 	case info.Metadata[apierr.KeyTooLarge] != "", info.Metadata[apierr.KeyRecordGrowth] != "":
 		return kerr.MessageTooLarge
 	case info.Metadata[apierr.KeyField] == "topic":

@@ -35,6 +35,8 @@ type KafkaCall struct {
 type KafkaOutcome struct {
 	Offset record.Offset // of its first record
 	Err    error
+	// AppendTime is the timestamp of its records in a topic with LogAppendTime, in Unix nanoseconds. Otherwise it is 0.
+	AppendTime int64
 }
 
 // MaxRecordBytes returns the size of the largest record that the proxy accepts.
@@ -86,7 +88,7 @@ func (c *KafkaCall) finish(o *op) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.outcomes[o.kafkaIndex] = KafkaOutcome{Offset: o.offset, Err: o.err}
+	c.outcomes[o.kafkaIndex] = KafkaOutcome{Offset: o.offset, Err: o.err, AppendTime: o.appendTime}
 	if o.servedBy != "" {
 		c.servedBy = o.servedBy
 	}

@@ -57,6 +57,7 @@ type op struct {
 	kafka      *KafkaCall            // takes the outcome in place of a handler; nil unless group is a Kafka batch
 	kafkaIndex int                   // of that outcome
 	memory     membudget.Reservation // covers buf, which has a Kafka batch's records until its outcome
+	appendTime int64                 // as in KafkaOutcome
 
 	offset   record.Offset
 	offsets  []record.Offset // the offsets of the parts of group

@@ -132,6 +132,7 @@ func mayBeAboutOnePartition(p *record.Part, err error) bool {
 func (o *op) noteResults(parts []*nodev1.PartResult) record.Offset {
 	first := parts[0]
 	o.isKnownByID = first.GetDuplicate()
+	o.appendTime = first.GetAppendTime()
 	for i, p := range parts[:len(o.group)] {
 		o.offsets = append(o.offsets, record.Offset(p.GetOffset()))
 		o.topicIDs = append(o.topicIDs, p.GetTopicId())

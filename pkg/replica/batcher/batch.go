@@ -128,6 +128,8 @@ type PartResult struct {
 	Locations []record.Location // of each record, for the bare name of a topic with several partitions
 	Duplicate bool              // the batch's sequence or the part's request id was already known
 	Resent    bool              // the sequence was known: an earlier attempt of this same batch appended the part
+	// AppendTime is the record.KafkaBatch.AppendTime of this attempt, on the first part of a group.
+	AppendTime int64
 	// Err is the same for a whole group: a *TopicError, *ReusedError, *PartialRetryError, *dispatch.RefusedError,
 	// *KeyConflictError, *LookupError, *record.InvalidError, ErrOutcomeUnknown, or the error given to Batch.Refuse.
 	// A Kafka client's group may also get a *GapError or a *FencedError.

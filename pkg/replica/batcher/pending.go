@@ -121,6 +121,9 @@ func (p *PendingBatch) partResults(outcomes []machine.PartOutcome, base record.O
 			switch o.Verdict {
 			case machine.Accepted, machine.Duplicate:
 				results[i] = PartResult{Offset: o.Offset + base, Duplicate: o.Verdict == machine.Duplicate, Resent: o.Resent}
+				if k := parts[i].Kafka; k != nil {
+					results[i].AppendTime = k.AppendTime
+				}
 			case machine.Repeated:
 				// The part was appended, but this node cannot look up its offset. After a refusal the client would append it
 				// again.

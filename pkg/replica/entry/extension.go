@@ -31,10 +31,12 @@ const (
 
 	// LargeExtension is a part above MaxBatchBytes. Older nodes could store it, but neither read, back up nor mirror it.
 	LargeExtension Extension = "a record above 1 MiB"
+	// appendTimeExtension is a value that older nodes and mirrors would drop from a topic's Kafka settings.
+	appendTimeExtension Extension = "message.timestamp.type=LogAppendTime"
 )
 
 // format5Extensions lists the extensions that need format 5. All others need format 4.
-var format5Extensions = []Extension{LargeExtension}
+var format5Extensions = []Extension{LargeExtension, appendTimeExtension}
 
 // Format returns the oldest format that has x. For "", that is the format whose layouts the extensions add to.
 func (x Extension) Format() int {
@@ -80,6 +82,14 @@ func fieldsExtension(fields record.TopicFields) Extension {
 		return partitionsExtension
 	case fields&record.SetsCompactionLag != 0:
 		return lagExtension
+	}
+	return ""
+}
+
+// SettingsExtension returns one of a topic's Kafka settings that needs format 5.
+func SettingsExtension(settings record.KafkaSettings) Extension {
+	if settings.HasAppendTime() {
+		return appendTimeExtension
 	}
 	return ""
 }
@@ -137,6 +147,8 @@ func (k *CopiedConsumer) Extension() Extension { return ConsumerExtension(&k.Pro
 // Extension returns a feature of c that needs format 4 or 5.
 func (c *TopicChange) Extension() Extension {
 	switch {
+	case SettingsExtension(c.KafkaSettings) != "":
+		return SettingsExtension(c.KafkaSettings)
 	case c.AppendOnlyFrom != 0:
 		return appendOnlyExtension
 	case c.IsKafka, c.KafkaSettings != "":

@@ -32,6 +32,12 @@ const (
 	maxCompactionMs = "max.compaction.lag.ms"
 )
 
+// record.AppendTimeSetting is the line with this name and this value. Formats before 5 do not know the value.
+const (
+	timestampType = "message.timestamp.type"
+	logAppendTime = "LogAppendTime"
+)
+
 // minInSync has no effect, but bounds the replication factor that a topic shows by default.
 const minInSync = "min.insync.replicas"
 
@@ -68,11 +74,11 @@ var definitions = []definition{
 	{"local.retention.bytes", "-2", longFrom(-2)},
 	{"local.retention.ms", "-2", longFrom(-2)},
 	{maxCompactionMs, maxLong, longFrom(1)},
-	{"max.decompressed.message.bytes", "2147483639", between(typeInt, 1, 2147483639)},
+	{decompressedSetting, strconv.Itoa(defaultDecompressedBytes), between(typeInt, 1, defaultDecompressedBytes)},
 	{maxMessageSetting, strconv.Itoa(defaultMessageBytes), intFrom(0)},
-	{"message.timestamp.after.max.ms", "3600000", longFrom(0)},
-	{"message.timestamp.before.max.ms", maxLong, longFrom(0)},
-	{"message.timestamp.type", "CreateTime", oneOf("CreateTime")},
+	{afterSetting, maxLong, longFrom(0)}, // Kafka's default of an hour does not apply
+	{beforeSetting, maxLong, longFrom(0)},
+	{timestampType, "CreateTime", oneOf("CreateTime", logAppendTime)},
 	{"min.cleanable.dirty.ratio", "0.5", domain{typeDouble, normalizeRatio}},
 	{minCompactionMs, "0", longFrom(0)},
 	{minInSync, "1", intFrom(1)},

@@ -14,7 +14,7 @@ type Setting struct {
 	IsOwn       bool // the value is the topic's, and no default
 }
 
-// Describe returns every topic setting by name: the given value, else what applies, else Kafka's default. age is the
+// Describe returns every topic setting by name: the given value, else what applies, else its default. age is the
 // retention period that applies to the topic, which may be the cluster's. 0 stands for none, also in clusterSize.
 func (t Topic) Describe(age time.Duration, clusterSize int64) []Setting {
 	c := t.Config

@@ -35,7 +35,7 @@ func (t Topic) Factor(voters int) int {
 	if given := lineValue(t.Pairs, FactorSetting); given > 0 {
 		return given
 	}
-	return max(voters, lineValue(t.Pairs, minInSync), 1)
+	return max(voters, t.MinInSync(), 1)
 }
 
 // WithFactor returns a new topic with a given factor, or without one for 0. The factor gives way if the pairs leave it no space.
@@ -46,9 +46,9 @@ func (t Topic) WithFactor(factor int) Topic {
 	return t
 }
 
-// FollowWithFactor is Follow, but keeps the replication factor. The state machine uses it from format 5 on.
+// FollowWithFactor is FollowWithAppendTime, but keeps the replication factor too. The state machine uses it from format 5 on.
 func FollowWithFactor(settings record.KafkaSettings, from, to record.TopicConfig) record.KafkaSettings {
-	return addFactor(Follow(settings, from, to), lineValue(settings, FactorSetting))
+	return addFactor(FollowWithAppendTime(settings, from, to), lineValue(settings, FactorSetting))
 }
 
 // addFactor adds the line of a factor other than 0 to settings that have none.

@@ -109,7 +109,7 @@ func TestTheGivenFactorStaysAndIsNoSetting(t *testing.T) {
 func TestRefusalsNameTheSetting(t *testing.T) {
 	for _, call := range []string{
 		"no.such=1", "retention.ms=-2", "retention.ms=1d", "retention.ms+=1", "cleanup.policy=Compact", "cleanup.policy=compact,",
-		"cleanup.policy-=delete", "message.timestamp.type=LogAppendTime", "segment.bytes=2147483648", "compression.gzip.level=0",
+		"cleanup.policy-=delete", "message.timestamp.type=AppendTime", "segment.bytes=2147483648", "compression.gzip.level=0",
 		"min.cleanable.dirty.ratio=NaN", "preallocate=1", "logd.replication.factor=0", "logd.replication.factor+=1",
 		"min.compaction.lag.ms=5;max.compaction.lag.ms=4",
 		"leader.replication.throttled.replicas=0:1\nretention.ms=1",

@@ -1,5 +1,6 @@
 // Package kafkaconf maps Kafka's topic settings to logd's. A topic stores the pairs that Kafka's clients have given beside
-// its native settings. Only the native ones take effect, and the pairs never contradict them.
+// its native settings, and the pairs never contradict those. Retention and compaction go by the native ones. The pairs
+// about sizes and timestamps have no native counterpart, and the leader applies them to new records.
 //
 // It belongs to the replica's state layer. The state machine calls Follow, so its rules and the definitions are part of the format.
 package kafkaconf
@@ -152,8 +153,15 @@ func (p pairs) follow(c record.TopicConfig, changed record.TopicFields) {
 	}
 }
 
-// Follow returns the pairs that a topic keeps when a native call changes its configuration.
+// Follow returns the pairs that a topic keeps when a native call changes its configuration, by the rules of format 4.
 func Follow(settings record.KafkaSettings, from, to record.TopicConfig) record.KafkaSettings {
+	// An older mirror may have written this line into the log. Older nodes drop it, and all nodes must agree with them.
+	kept := strings.Replace(string(FollowWithAppendTime(settings, from, to)), record.AppendTimeSetting, "", 1)
+	return record.KafkaSettings(kept)
+}
+
+// FollowWithAppendTime is Follow, but keeps LogAppendTime. From format 5 on, a mirror's copy gets its pairs from it.
+func FollowWithAppendTime(settings record.KafkaSettings, from, to record.TopicConfig) record.KafkaSettings {
 	if settings == "" {
 		return ""
 	}

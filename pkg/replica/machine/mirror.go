@@ -299,7 +299,11 @@ func (m *Machine) inheritConfig(t *Topic, b *entry.Binding) {
 		}
 		m.topics.Changes++
 	}
-	if settings := kafkaconf.Follow(b.KafkaSettings, b.Config, t.Config); settings != t.KafkaSettings {
+	follow := kafkaconf.Follow
+	if m.topics.Format >= entry.Format5 {
+		follow = kafkaconf.FollowWithAppendTime
+	}
+	if settings := follow(b.KafkaSettings, b.Config, t.Config); settings != t.KafkaSettings {
 		t.KafkaSettings = settings
 		m.topics.Changes++
 	}

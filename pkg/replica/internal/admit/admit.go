@@ -102,8 +102,8 @@ func (s *Submitter) Submit(b batcher.Batch) (*batcher.PendingBatch, error) {
 //     names its leader before it mentions its own disk. brakeKeys is the last, since it charges the batch to a rate.
 //  2. Decisions about old jobs read the `done` tokens, which resolveTokens has to complete first. guardKeys needs the
 //     records as the client sent them, because it may submit a copy of a group later, through all passes again.
-//  3. The final form. Headers come before Spread, which sorts the records by partition; they must not change after
-//     that. copyTombstones needs the partitions that Spread has chosen. Only then is the batch's size known.
+//  3. The final form. Times and headers come before Spread, which sorts the records by partition; they must not change
+//     after that. copyTombstones needs the partitions that Spread has chosen. Only then is the batch's size known.
 //
 // A pass is a plain call and no entry in a list of functions, through which the batch would move to the heap.
 func (s *Submitter) submit(b batcher.Batch, keyRetries int) (*batcher.PendingBatch, error) {
@@ -134,6 +134,9 @@ func (s *Submitter) submit(b batcher.Batch, keyRetries int) (*batcher.PendingBat
 	s.earlyWriters.mu.RLock()
 	defer s.earlyWriters.mu.RUnlock()
 	s.prepareKafka(&b)
+	if err := s.setAppendTimes(&b); err != nil {
+		return nil, err
+	}
 	if err := s.addWriters(&b); err != nil {
 		return nil, err
 	}

@@ -6,14 +6,16 @@ import (
 
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/batcher"
+	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
 // crowdedRetryAfter is the retry hint for a group that fits into an entry, but not beside the other groups of its batch.
 const crowdedRetryAfter = 50 * time.Millisecond
 
 // prepareKafka gives the batches of Kafka's clients their final form. Each is one atomic group. It notes the principal,
-// turns null values into tombstones, adds the headers of append-only topics, and refuses the groups that are then too
-// large. It never refuses the whole batch, since the other groups may be from other clients.
+// applies the topic's guards, sets the append time, turns null values into tombstones, adds the headers of append-only
+// topics, and refuses the groups that are then too large.
+// It never refuses the whole batch, since the other groups may be from other clients.
 //
 // earlyWriters.mu is held.
 func (s *Submitter) prepareKafka(b *batcher.Batch) {
@@ -33,6 +35,17 @@ func (s *Submitter) prepareKafka(b *batcher.Batch) {
 		first.Kafka.Principal = principal
 		// All partitions have the same configuration, but only the first has Kafka's settings.
 		t, _ := s.cfg.Catalog.Find(record.BaseTopic(first.Topic))
+		format := s.cfg.Catalog.Format()
+		if err := guardsFor(t.KafkaSettings, format, b.Timestamp).check(group); err != nil {
+			b.Refuse(at, len(group), err)
+			continue
+		}
+		if format >= entry.Format5 && t.KafkaSettings.HasAppendTime() {
+			first.Kafka.AppendTime = b.Timestamp
+			for i := range group {
+				setAppendTime(&group[i], b.Timestamp, nil)
+			}
+		}
 		if t.Config.Keys == record.KeysNewest {
 			// If the topic's mode of keys changes before the commit, the state machine refuses these tombstones.
 			for i := range group {
@@ -43,7 +56,7 @@ func (s *Submitter) prepareKafka(b *batcher.Batch) {
 		if s.needsWriter(first.Topic) {
 			growth = record.WriterBytes(b.Principal)
 		}
-		size, err := sizesFor(t.KafkaSettings, s.cfg.Catalog.Format(), limit, growth).measure(group)
+		size, err := sizesFor(t.KafkaSettings, format, limit, growth).measure(group)
 		if err == nil && size > bytesLeft {
 			err = &batcher.OverloadedError{RetryAfter: crowdedRetryAfter, Why: "the batches that a proxy has sent together exceed one entry"}
 		}

@@ -131,6 +131,7 @@ func (s *Service) appendResponse(out []byte, b submission, r replica.Result) ([]
 			part = appendVarintField(part, 3, s.topicIDOf(b.parts[i].Topic, p))
 			part = appendVarintField(part, 4, protowire.EncodeBool(p.IsKnownByID()))
 			part = appendLocations(part, p.Locations)
+			part = appendVarintField(part, 7, uint64(s.appendTimeOf(b.parts[i].Topic, p)))
 		}
 		out = appendBytesField(out, 6, part)
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica"
 )
 
 // MaxKafkaMessage is the size of the largest message of Node.AppendKafka. It exceeds the largest batch, so that a batch
@@ -57,4 +58,18 @@ func checkKafkaGroup(group []record.Part, bytesLeft int) error {
 		return apierr.Invalid{Field: "records", IsTooLarge: true, Why: fmt.Sprintf("a batch of %d bytes exceeds the limit of %d; send smaller batches", size, bytesLeft)}
 	}
 	return nil
+}
+
+// appendTimeOf returns the timestamp that the records of a Kafka batch have got in a topic with LogAppendTime, or 0. For a
+// repeated batch that is the time of its first attempt, unless this node cannot look it up at once.
+func (s *Service) appendTimeOf(partition string, p replica.PartResult) int64 {
+	if p.AppendTime == 0 || !p.Duplicate {
+		return p.AppendTime
+	}
+	t, err := s.Catalog.Find(partition)
+	if err != nil {
+		return 0
+	}
+	_, appended, _ := s.Catalog.Locate(t.NoWait(), p.Offset)
+	return appended
 }

@@ -65,13 +65,15 @@ func (h *Header) int64(at int) int64 { return int64(binary.BigEndian.Uint64(h[at
 // Count returns the number of records that the batch claims to have.
 func (h *Header) Count() int32 { return h.int32(atCount) }
 
-// Producer returns the batch's producer and sequence.
+// Producer returns the batch's producer and sequence, and whether it is compressed.
 func (h *Header) Producer() record.KafkaBatch {
-	id := h.int64(atProducerID)
-	if id < 0 {
-		return record.KafkaBatch{ProducerID: -1} // clients differ in the epoch and sequence that they send then
+	k := record.KafkaBatch{ProducerID: -1, IsCompressed: h.codec() != codecNone}
+	if id := h.int64(atProducerID); id >= 0 { // without an id, clients differ in the epoch and sequence that they send
+		k.ProducerID = id
+		k.Epoch = h.int16(atProducerEpoch)
+		k.Sequence = h.int32(atSequence)
 	}
-	return record.KafkaBatch{ProducerID: id, Epoch: h.int16(atProducerEpoch), Sequence: h.int32(atSequence)}
+	return k
 }
 
 func (h *Header) codec() codec { return codec(h.int16(atAttributes) & codecBits) }

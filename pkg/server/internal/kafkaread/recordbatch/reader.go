@@ -21,6 +21,8 @@ type Record struct {
 	Offset    record.Offset
 	Timestamp int64 // in Unix milliseconds
 
+	isAppendTime bool // the timestamp has the type LogAppendTime
+
 	key, value  []byte // nil is null
 	headers     []byte // the stored fields from the first header on
 	headerCount int
@@ -111,6 +113,7 @@ func (r *Record) parse(stored []byte) (unixNano int64, ok bool) {
 		case tagKey:
 			r.key = data
 		case tagTimestamp:
+			r.isAppendTime = unixNano == record.AppendTimeMark // the mark precedes the time
 			unixNano = int64(number)
 		case tagEmptyKey:
 			isKeyEmpty = number != 0

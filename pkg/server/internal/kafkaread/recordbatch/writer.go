@@ -22,7 +22,8 @@ const (
 	crcEnd      = 21
 	magic       = 2
 
-	controlAttributes = 0x30 // transactional and control
+	appendTimeAttribute = 0x08 // clients give each record the batch's highest timestamp
+	controlAttributes   = 0x30 // transactional and control
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -52,7 +53,18 @@ func (w *Writer) Len() int { return len(w.buf) }
 func (b *openBatch) canTake(r *Record) bool {
 	delta := r.Timestamp - b.firstTime
 	fitsTime := delta == int64(int32(delta)) && (r.Timestamp == NoTimestamp) == (b.firstTime == NoTimestamp)
-	return b.count > 0 && fitsTime && r.Offset-b.first < math.MaxInt32
+	if r.isAppendTime {
+		fitsTime = delta == 0
+	}
+	return b.count > 0 && fitsTime && b.attributes == r.attributes() && r.Offset-b.first < math.MaxInt32
+}
+
+// attributes returns those of a batch that has r.
+func (r *Record) attributes() uint16 {
+	if r.isAppendTime {
+		return appendTimeAttribute
+	}
+	return 0
 }
 
 // Add appends a record, unless Len would then exceed limit. It returns what Len is, or would be, with the record.
@@ -74,7 +86,7 @@ func (w *Writer) Add(r *Record, limit int) (end int) {
 	}
 	if !joins {
 		w.EndBatch()
-		w.open = openBatch{start: len(w.buf), first: r.Offset, firstTime: r.Timestamp, maxTime: r.Timestamp}
+		w.open = openBatch{start: len(w.buf), attributes: r.attributes(), first: r.Offset, firstTime: r.Timestamp, maxTime: r.Timestamp}
 		var header [headerBytes]byte
 		w.buf = append(w.buf, header[:]...)
 	}
