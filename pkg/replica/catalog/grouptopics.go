@@ -39,7 +39,7 @@ func (c *Catalog) Assignable(name string) (id uint64, partitions int) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	if s := c.slots[name]; s != nil {
-		return s.staged.ID, s.staged.Config.PartitionCount()
+		return s.staged.ID, c.partitions(name)
 	}
 	return 0, 0
 }

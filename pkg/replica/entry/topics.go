@@ -55,7 +55,8 @@ type TopicChange struct {
 	// block the name.
 	IsKafka       bool
 	KafkaSettings record.KafkaSettings // Create, and Update with IsKafka
-	// IsImplicit makes a Kafka client's Create follow the rules of a write to a missing topic.
+	// IsImplicit makes a Kafka client's Create follow the rules of a write to a missing topic. From format 5 on, it gives an
+	// existing topic of dead letters the partitions that are missing below its last one.
 	IsImplicit bool
 	// IsDerived makes a Kafka client's Update apply only while the topic has the settings from which the leader derived it.
 	IsDerived    bool

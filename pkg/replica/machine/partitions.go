@@ -114,6 +114,28 @@ func (m *Machine) ensureLetterRow(name string, u usage, creator uint64, now int6
 	return v
 }
 
+// closesLetterGaps reports whether c, the change of an existing topic, asks for closeLetterGaps. Format 4 refuses it as Exists.
+func (s *topics) closesLetterGaps(c *entry.TopicChange) bool {
+	isImplicitCreation := c.Op == entry.Create && c.IsImplicit
+	return isImplicitCreation && s.Format >= entry.Format5 && strings.HasSuffix(c.Name, record.DeadSuffix)
+}
+
+// closeLetterGaps gives a topic of dead letters all partitions below its last one, as Kafka's clients expect.
+func (m *Machine) closeLetterGaps(c *entry.TopicChange) Verdict {
+	s := m.topics
+	if v := s.checkWritable(c.Name); v != Accepted {
+		return v
+	}
+	rows := s.rowsOf(c.Name)
+	_, last, _ := record.SplitPartition(rows[len(rows)-1].Name)
+	missing := s.missingRows(c.Name, last)
+	v := m.admitRows(missing, usage{}, 0, c.Time)
+	if v == Accepted {
+		m.createRows(missing, 0, c.Time)
+	}
+	return v
+}
+
 // GrowthObstacle says why t cannot get the count of partitions in the configuration to, or returns "". It does not know the
 // topic's queues.
 func (t *Topic) GrowthObstacle(to record.TopicConfig) string {

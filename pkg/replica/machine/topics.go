@@ -226,6 +226,8 @@ func (m *Machine) changeTopic(c *entry.TopicChange, result *Result) Verdict {
 		return AppendOnly
 	case c.Op == entry.Start:
 		return m.startTopic(c)
+	case t != nil && s.closesLetterGaps(c):
+		return m.closeLetterGaps(c)
 	case c.Op == entry.Create && t != nil:
 		return Exists
 	case c.Op == entry.Create:

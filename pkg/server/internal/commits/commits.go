@@ -5,7 +5,6 @@ package commits
 import (
 	"context"
 	"fmt"
-	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -102,11 +101,7 @@ func (c *groupCall) permittedRow(p *nodev1.GroupOffset, action authz.Action) (st
 func rowOf(p *nodev1.GroupOffset) (row string, canExist bool) {
 	topic := string(p.GetTopic())
 	partition := int(p.GetPartition())
-	limit := record.MaxPartitions
-	if strings.HasSuffix(topic, record.DeadSuffix) {
-		limit = 1 // Kafka does not list orders:1.dead
-	}
-	if record.CheckBareTopic(topic) != nil || partition < 0 || partition >= limit {
+	if record.CheckBareTopic(topic) != nil || partition < 0 || partition >= record.MaxPartitions {
 		return "", false
 	}
 	return record.RowName(topic, partition), true

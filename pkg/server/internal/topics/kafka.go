@@ -61,6 +61,9 @@ func (k *Kafka) DescribeTopics(ctx context.Context, req *nodev1.DescribeTopicsRe
 	if err := cmp.Or(checkLoads(), err); err != nil {
 		return nil, err
 	}
+	for _, d := range resp.GetTopics() {
+		k.closeLetterGaps(ctx, d)
+	}
 	return resp, nil
 }
 
@@ -97,7 +100,7 @@ func absenceError(wanted *nodev1.DescribeTopicsRequest_Topic) error {
 	if wanted.GetName() == "" {
 		return kafkaerr.New(kerr.UnknownTopicID, "no topic on which you have a permission has this id")
 	}
-	return apierr.TopicNotFound{Topic: wanted.GetName()}
+	return apierr.TopicNotFound{Topic: wanted.GetName(), Why: internalTopics[wanted.GetName()]}
 }
 
 // findVisible returns partition 0 of a topic on which the caller has any permission.
@@ -143,7 +146,7 @@ func (k *Kafka) listVisible(ctx context.Context, req *nodev1.DescribeTopicsReque
 
 // description describes the topic whose partition 0 is t, with the details that req asks for.
 func (k *Kafka) description(t *catalog.Topic, req *nodev1.DescribeTopicsRequest) *nodev1.KafkaTopicDescription {
-	d := &nodev1.KafkaTopicDescription{Name: t.Name, Id: t.ID, Partitions: uint32(t.Config.PartitionCount())}
+	d := &nodev1.KafkaTopicDescription{Name: t.Name, Id: t.ID, Partitions: k.partitionCount(t)}
 	d.ReplicationFactor = uint32(bothSettings(t).Factor(k.voters()))
 	if req.GetWithSettings() {
 		d.Settings = kafkaSettings(bothSettings(t).Describe(k.ageOf(t.Name, t.Config), k.Retention().GetBytes()))

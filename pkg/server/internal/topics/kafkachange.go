@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -95,7 +96,7 @@ func (c *kafkaChange) run(ctx context.Context) error {
 	if err == nil && c.req.GetTopicId() != 0 && c.req.GetTopicId() != t.ID {
 		err = apierr.TopicNotFound{Topic: c.name}
 	}
-	c.resp.Topic = &nodev1.KafkaTopicDescription{Id: t.ID, Partitions: uint32(t.Config.PartitionCount())}
+	c.resp.Topic = &nodev1.KafkaTopicDescription{Id: t.ID, Partitions: c.partitionCount(&t)}
 	switch {
 	case errors.As(err, new(apierr.TopicNotFound)) && c.req.GetDelete() != nil && c.req.GetRetry():
 		return nil // the topic with that id is gone, whoever has deleted it
@@ -134,7 +135,28 @@ func (c *kafkaChange) configure(ctx context.Context, t *catalog.Topic, req *node
 	if err != nil {
 		return kafkaerr.New(kerr.InvalidConfig, "%v", err)
 	}
+	if err := c.checkFormat(to); err != nil {
+		return err
+	}
 	return c.update(ctx, t, to.LeaveClusterSize(c.Retention().GetBytes(), edits))
+}
+
+// checkFormat anticipates the gate's refusal of a setting that needs format 5, since a validation proposes no entry.
+func (c *kafkaChange) checkFormat(to kafkaconf.Topic) error {
+	if x := entry.SettingsExtension(to.Pairs); x != "" && c.Catalog.Format() < x.Format() {
+		return kafkaerr.New(kerr.InvalidConfig, "%v", &replica.UpgradeError{Feature: x, Topic: c.name})
+	}
+	return nil
+}
+
+// warnOfMinInSync tells the operator that a client asks for more copies than an acknowledgement has. A refusal would stop the
+// applications that declare the usual 2 wherever they run, also on a single server.
+func (c *kafkaChange) warnOfMinInSync(from, to kafkaconf.Topic) {
+	majority := c.voters()/2 + 1
+	if wanted := to.MinInSync(); wanted > majority && wanted != from.MinInSync() {
+		c.Errors.Logger.Warn("a topic's min.insync.replicas exceeds the majority of voters for which an acknowledgement waits; add voters for more copies",
+			"topic", c.name, "min_insync_replicas", wanted, "majority", majority)
+	}
 }
 
 func (c *kafkaChange) grow(ctx context.Context, t *catalog.Topic, req *nodev1.ChangeTopicsRequest_Grow) error {
@@ -166,6 +188,7 @@ func (c *kafkaChange) update(ctx context.Context, t *catalog.Topic, to kafkaconf
 		return nil
 	}
 	c.by.Audit(to.Config.LogPairs(fields, "change", "set", "topic", c.name, "kafka_settings", auditedPairs(to))...)
+	c.warnOfMinInSync(bothSettings(t), to)
 	return c.Changes.ChangeKafkaTopic(ctx, entry.TopicChange{
 		Op: entry.Update, Name: c.name, ID: t.ID, Config: record.TopicConfig{}.With(to.Config, fields), Fields: fields, KafkaSettings: to.Pairs,
 		IsDerived: true, FromConfig: t.Config, FromSettings: t.KafkaSettings,
@@ -178,10 +201,12 @@ func (c *kafkaChange) trim(ctx context.Context, first *catalog.Topic, req *nodev
 		return err
 	}
 	partition := int(req.GetPartition())
-	if partition < 0 || partition >= len(rows) || rows[0].ID != first.ID {
+	// Dead letters may lack some partitions, so the number is no index.
+	at := slices.IndexFunc(rows, func(t catalog.Topic) bool { return t.Name == record.RowName(c.name, partition) })
+	if at < 0 || rows[0].ID != first.ID {
 		return kafkaerr.New(kerr.UnknownTopicOrPartition, "topic %q has no partition %d", c.name, partition)
 	}
-	t := rows[partition]
+	t := rows[at]
 	before := req.GetBefore()
 	if before == -1 {
 		before = int64(t.Next)

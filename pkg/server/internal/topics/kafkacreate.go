@@ -23,6 +23,15 @@ import (
 	"github.com/logd-io/logd/pkg/server/internal/call"
 )
 
+// internalTopics are the topics in which Kafka keeps its own state, each with the reason why its clients cannot create it
+// here. Monitors such as Burrow ask for them, and would take an empty one for a cluster in which nothing happens. A topic that
+// has such a name already is an ordinary one.
+var internalTopics = map[string]string{
+	"__consumer_offsets":  "logd keeps the groups' offsets in cursors, so this topic would stay empty; use OffsetFetch, or the metrics about groups",
+	"__transaction_state": "logd has no Kafka transactions, so this topic would stay empty",
+	"__share_group_state": "logd has no share groups, so this topic would stay empty",
+}
+
 func (c *kafkaChange) create(ctx context.Context, req *nodev1.ChangeTopicsRequest_Create) error {
 	isManaged := c.isManager() && !req.GetImplicit() // a manager's write to a misspelt name still obeys topics.create
 	if !isManaged {
@@ -51,8 +60,8 @@ func (c *kafkaChange) create(ctx context.Context, req *nodev1.ChangeTopicsReques
 	default:
 		return apierr.TopicExists{Topic: c.name}
 	}
-	if invalid != nil {
-		return invalid
+	if err := cmp.Or(c.refuseInternalTopic(req), invalid, c.checkFormat(wanted)); err != nil {
+		return err
 	}
 	change := entry.TopicChange{Op: entry.Create, Name: c.name, Config: wanted.Config, KafkaSettings: wanted.Pairs, IsImplicit: req.GetImplicit()}
 	if !isManaged {
@@ -68,13 +77,28 @@ func (c *kafkaChange) create(ctx context.Context, req *nodev1.ChangeTopicsReques
 	if isManaged { // auditing every client would crowd out operators' lines
 		c.by.Audit(wanted.Config.LogPairs(wanted.Config.NonZero(), "change", "create", "topic", c.name, "kafka_settings", auditedPairs(wanted))...)
 	}
-	return c.commitCreation(ctx, change, checkLoads)
+	if err := c.commitCreation(ctx, change, checkLoads); err != nil {
+		return err
+	}
+	c.warnOfMinInSync(kafkaconf.Topic{}, wanted)
+	return nil
+}
+
+func (c *kafkaChange) refuseInternalTopic(req *nodev1.ChangeTopicsRequest_Create) error {
+	switch why := internalTopics[c.name]; {
+	case why == "":
+		return nil
+	case req.GetImplicit():
+		return apierr.TopicNotFound{Topic: c.name, Why: why}
+	default:
+		return kafkaerr.New(kerr.PolicyViolation, "topic %q is Kafka's own, and is not created: %s", c.name, why)
+	}
 }
 
 func (c *kafkaChange) permitProducer(req *nodev1.ChangeTopicsRequest_Create) error {
 	if req.GetImplicit() && !c.by.Grant.Can(c.name, authz.Produce) {
 		// Consumers ask for the creation by default. A denial would stop one that starts before its producer.
-		return apierr.TopicNotFound{Topic: c.name, Why: "creating it needs the permission produce"}
+		return apierr.TopicNotFound{Topic: c.name, Why: cmp.Or(internalTopics[c.name], "creating it needs the permission produce")}
 	}
 	_, err := c.by.Permit(c.name, authz.Produce)
 	return err
