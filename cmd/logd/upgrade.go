@@ -4,6 +4,7 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"strings"
 
 	"github.com/logd-io/logd/cmd/internal/nodes"
 	"github.com/logd-io/logd/cmd/internal/standalone"
@@ -15,6 +16,31 @@ type upgradeResult struct {
 	Previous uint32 `json:"previous_format"`
 	Format   uint32 `json:"format"`
 	DryRun   bool   `json:"dry_run"`
+	// AffectedTopics have Kafka settings that begin to apply with the switch. OmittedTopics counts further ones.
+	AffectedTopics []affectedTopic `json:"affected_topics,omitempty"`
+	OmittedTopics  uint32          `json:"omitted_topics,omitempty"`
+}
+
+type affectedTopic struct {
+	Name     string   `json:"name"`
+	Settings []string `json:"settings"`
+}
+
+// affectedText lists the affected topics for people, or returns "".
+func (r *upgradeResult) affectedText() string {
+	if len(r.AffectedTopics) == 0 {
+		return ""
+	}
+	var text strings.Builder
+	fmt.Fprintf(&text, "These settings had no effect so far. In format %d they decide which records Kafka's producers may write:\n", r.Format)
+	for _, t := range r.AffectedTopics {
+		fmt.Fprintf(&text, "  %s: %s\n", t.Name, strings.Join(t.Settings, " "))
+	}
+	if r.OmittedTopics > 0 {
+		fmt.Fprintf(&text, "  and those of %d more topics\n", r.OmittedTopics)
+	}
+	text.WriteString("To keep a setting from applying, delete it with kafka-configs.sh.\n")
+	return text.String()
 }
 
 func upgradeCommand() cli.Command {
@@ -24,7 +50,8 @@ func upgradeCommand() cli.Command {
 		Long: `Switches a running cluster to the newest format of this version. This cannot be undone:
 older versions can no longer read the data. Clients keep working. First upgrade the proxies,
 mirrors and backup programs. A new cluster needs no switch; docs/ops/upgrade.md says which
-features need one.
+features need one. Before it switches, the command names the topics whose stored Kafka
+settings will begin to apply.
 
 Every node must be running a version that reads the format, whichever of them leads. Otherwise
 the command names the nodes that are old or do not respond, changes nothing, and exits with 1.
@@ -72,7 +99,17 @@ func upgrade(ctx context.Context, env cli.Env, connect *cli.Connect, format cli.
 	if err != nil {
 		return err
 	}
-	r := upgradeResult{plan.GetPreviousFormat(), plan.GetFormat(), dryRun}
+	r := upgradeResult{Previous: plan.GetPreviousFormat(), Format: plan.GetFormat(), DryRun: dryRun, OmittedTopics: plan.GetOmittedTopics()}
+	for _, t := range plan.GetAffectedTopics() {
+		r.AffectedTopics = append(r.AffectedTopics, affectedTopic{t.GetName(), t.GetSettings()})
+	}
+	if affected := r.affectedText(); affected != "" {
+		w := env.Stdout
+		if format == cli.JSON {
+			w = env.Stderr // whoever confirms the switch needs the list before the result
+		}
+		fmt.Fprint(w, affected)
+	}
 	switch {
 	case r.Previous == r.Format:
 		return format.Answer(env.Stdout, r, fmt.Sprintf("==> The cluster already has format %d\n", r.Format))

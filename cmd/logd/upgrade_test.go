@@ -122,3 +122,29 @@ func TestUpgradeSwitchesOnlyToThePlannedFormat(t *testing.T) {
 		})
 	}
 }
+
+// guardedLeader has topics with settings that begin to apply.
+type guardedLeader struct{ fakeNode }
+
+func (*guardedLeader) Upgrade(context.Context, *nodev1.UpgradeRequest) (*nodev1.UpgradeResponse, error) {
+	return &nodev1.UpgradeResponse{
+		PreviousFormat: replica.Format - 1, Format: replica.Format, OmittedTopics: 2,
+		AffectedTopics: []*nodev1.UpgradeResponse_Topic{{Name: "orders", Settings: []string{"max.message.bytes=1000"}}},
+	}, nil
+}
+
+func TestUpgradeFirstNamesTheSettingsThatBeginToApply(t *testing.T) {
+	leader := new(guardedLeader)
+	leader.view = &nodev1.ClusterView{LeaderId: "n1.00000001"}
+	addr := serve(t, func(s *grpc.Server) { nodev1.RegisterNodeServer(s, leader) })
+	leader.view.Peers = []*nodev1.Peer{{Id: "n1.00000001", RpcAddr: addr, Voter: true}}
+	upgrade := func(stdin string, flags ...string) string {
+		return logd(t, stdin, append([]string{"operator", "upgrade", "-address", addr}, flags...)...).stdout
+	}
+	const list = `(?s)  orders: max.message.bytes=1000\n  and those of 2 more topics\n.*`
+	require.Regexp(t, list+"nothing was changed", upgrade("", "-dry-run"))
+	require.Regexp(t, list+"Type upgrade", upgrade("no\n"))
+	require.Regexp(t, list+"has switched", upgrade("", "-yes"))
+	require.JSONEq(t, `{"previous_format": 4, "format": 5, "dry_run": true, "omitted_topics": 2,
+		"affected_topics": [{"name": "orders", "settings": ["max.message.bytes=1000"]}]}`, upgrade("", "-dry-run", "-format", "json"))
+}
