@@ -17,6 +17,9 @@ type Kafka struct {
 	// batch, so lower it if the nodes' links carry less than 4 MiB/s. With too low a value, clients must
 	// split their batches, and some cannot.
 	MaxBatchSize Size `hcl:"max_batch_size,optional"`
+	// The number of partitions of a topic that a Kafka client creates without naming one. Clients see it as num.partitions.
+	// Give all proxies the same value.
+	DefaultPartitions int `hcl:"default_partitions,optional"`
 }
 
 // KafkaFlagUsage describes the flag -kafka, which sets kafka.listen.
@@ -39,6 +42,9 @@ func (v *validator) kafka(k Kafka, l Listener) {
 	const path = "kafka.listen"
 	if k.MaxBatchSize != 0 {
 		checkRange(v, "kafka.max_batch_size", k.MaxBatchSize, 2*MiB, record.MaxKafkaBatch)
+	}
+	if k.DefaultPartitions != 0 {
+		checkRange(v, "kafka.default_partitions", k.DefaultPartitions, 1, record.MaxPartitions)
 	}
 	taken := map[string]bool{l.Address: true}
 	for _, entry := range k.Listen {

@@ -30,3 +30,10 @@ func TestKafkaListen(t *testing.T) {
 	require.ErrorContains(t, exposed.Check(config.Listener{}), "needs TLS")
 	require.NoError(t, exposed.Check(config.Listener{AllowPlaintext: true, TokenFile: "tokens"}))
 }
+
+func TestKafkaDefaultPartitions(t *testing.T) {
+	require.NoError(t, config.Kafka{DefaultPartitions: 1000}.Check(config.Listener{}))
+	for _, count := range []int{-1, 1001} {
+		require.ErrorContains(t, config.Kafka{DefaultPartitions: count}.Check(config.Listener{}), "kafka.default_partitions")
+	}
+}

@@ -19,7 +19,7 @@ func (r *request) createTopics(ctx context.Context, req *kmsg.CreateTopicsReques
 	topics, repeated := distinctTopicItems(req.Topics, func(t kmsg.CreateTopicsRequestTopic) string { return t.Topic })
 	changes := make([]topicChange, len(topics))
 	for i, t := range topics {
-		create, err := createChange(&t)
+		create, err := createChange(&t, r.defaultPartitionsOf(t.Topic))
 		changes[i] = topicChange{
 			req: &nodev1.ChangeTopicsRequest{Topic: t.Topic, ValidateOnly: req.ValidateOnly, Change: &nodev1.ChangeTopicsRequest_Create_{Create: create}},
 			err: cmp.Or(repeated[t.Topic], checkTopicName(t.Topic), err),
@@ -48,8 +48,8 @@ func (r *request) createTopics(ctx context.Context, req *kmsg.CreateTopicsReques
 	return resp, nil
 }
 
-func createChange(t *kmsg.CreateTopicsRequestTopic) (*nodev1.ChangeTopicsRequest_Create, error) {
-	count, err := createCount(t)
+func createChange(t *kmsg.CreateTopicsRequestTopic, defaultCount int32) (*nodev1.ChangeTopicsRequest_Create, error) {
+	count, err := createCount(t, defaultCount)
 	factor, invalidFactor := createFactor(t)
 	if err := cmp.Or(err, invalidFactor, checkConfigCount(len(t.Configs))); err != nil {
 		return nil, err
@@ -74,7 +74,7 @@ func createChange(t *kmsg.CreateTopicsRequestTopic) (*nodev1.ChangeTopicsRequest
 }
 
 // createCount returns how many partitions a client asks for.
-func createCount(t *kmsg.CreateTopicsRequestTopic) (int32, error) {
+func createCount(t *kmsg.CreateTopicsRequestTopic, defaultCount int32) (int32, error) {
 	assigned := len(t.ReplicaAssignment)
 	switch {
 	case assigned > 0 && (t.NumPartitions != -1 || t.ReplicationFactor != -1):
@@ -83,6 +83,8 @@ func createCount(t *kmsg.CreateTopicsRequestTopic) (int32, error) {
 		return 0, kafkaerr.New(kerr.InvalidReplicationFactor, "the replication factor must be positive or -1, not %d", t.ReplicationFactor)
 	case t.NumPartitions != -1:
 		return t.NumPartitions, nil
+	case assigned == 0:
+		return defaultCount, nil
 	}
 	isSeen := make([]bool, assigned)
 	for _, a := range t.ReplicaAssignment {
@@ -91,7 +93,7 @@ func createCount(t *kmsg.CreateTopicsRequestTopic) (int32, error) {
 		}
 		isSeen[a.Partition] = true
 	}
-	return int32(max(assigned, 1)), nil
+	return int32(assigned), nil
 }
 
 // createFactor returns the replication factor that a client gives, or 0 for the default.

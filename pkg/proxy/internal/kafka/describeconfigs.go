@@ -25,6 +25,7 @@ func (r *request) describeConfigs(ctx context.Context, req *kmsg.DescribeConfigs
 		if isTopicDenial(err) {
 			err = kafkaerr.New(kerr.ClusterAuthorizationFailed, "%s", kafkaerr.Message(err))
 		}
+		r.showDefaultPartitions(resp.GetBrokerSettings())
 		return resp.GetBrokerSettings(), err
 	})
 	return r.buildWithin(ctx, func(tally *topicTally) (kmsg.Response, error) {

@@ -129,10 +129,10 @@ func (l *metadataList) addCreated(ctx context.Context, names []string) error {
 		// Otherwise names that are always refused could keep the later ones from being created.
 		rand.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
 	}
-	create := &nodev1.ChangeTopicsRequest_Create_{Create: &nodev1.ChangeTopicsRequest_Create{Partitions: 1, Implicit: true}}
 	changes := make([]topicChange, min(len(names), maxMetadataCreations))
 	for i := range changes {
-		changes[i].req = &nodev1.ChangeTopicsRequest{Topic: names[i], Change: create}
+		create := &nodev1.ChangeTopicsRequest_Create{Partitions: l.defaultPartitionsOf(names[i]), Implicit: true}
+		changes[i].req = &nodev1.ChangeTopicsRequest{Topic: names[i], Change: &nodev1.ChangeTopicsRequest_Create_{Create: create}}
 	}
 	l.changeTopics(ctx, changes)
 	postponed := topicChange{err: kafkaerr.New(kerr.LeaderNotAvailable, "one request creates up to %d topics; ask again", maxMetadataCreations)}
