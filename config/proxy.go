@@ -244,7 +244,7 @@ type Session struct {
 func DefaultProxy() Proxy {
 	return Proxy{
 		Listener: Listener{Address: "127.0.0.1:8410", HTTP: true},
-		Kafka:    Kafka{MaxBatchSize: record.MaxKafkaBatch},
+		Kafka:    Kafka{MaxBatchSize: record.MaxKafkaBatch, DefaultPartitions: 1},
 		Gossip:   Gossip{Address: "0.0.0.0:8411"},
 		Admin:    Admin{Address: "127.0.0.1:8412", Metrics: "all"},
 		Produce: Produce{

@@ -77,6 +77,7 @@ func (p *Proxy) newKafka(source *tlsconf.Source, reg prometheus.Registerer) (*ka
 		MaxBatchBytes: int(cmp.Or(p.cfg.Kafka.MaxBatchSize, record.MaxKafkaBatch)),
 		Handshake:     p.kafkaHandshake(source), HandshakeTimeout: p.cfg.Limits.HandshakeTimeout, Patience: p.patienceFor,
 		Admit: p.admitKafka, Memory: p.bounds.memory, Logger: p.log.Named("kafka"), Registerer: reg,
+		DefaultPartitions: p.cfg.Kafka.DefaultPartitions,
 	})
 }
 

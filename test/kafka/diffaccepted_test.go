@@ -33,6 +33,8 @@ var diffAccepted = []diffRule{
 	accept("the broker has few settings, which are read-only and no synonyms of a topic's",
 		`\(broker\) \S+/Configs:[^/]+( kafka=present|/ReadOnly )`, `/ConfigSynonyms:[^/]+ kafka=`, `retention.ms/Source kafka=(4|STATIC_BROKER_CONFIG) logd=(5|DEFAULT_CONFIG)$`,
 		`min.insync.replicas/Source kafka=(3|DYNAMIC_DEFAULT_BROKER_CONFIG) logd=(5|DEFAULT_CONFIG)$`),
+	accept("only a bound on timestamps that a topic was given applies, so the default is none",
+		`message.timestamp.after.max.ms/Value kafka="?3600000"? logd="?9223372036854775807"?$`),
 	accept("a topic without a given replication factor shows at least its min.insync.replicas",
 		`^Metadata .*/(Replicas|ISR) kafka=\[1\] logd=\[1 1\]$`, `^CreateTopics .*/ReplicationFactor kafka=1 logd=2$`),
 	accept("Kafka's documentation of a setting would not describe logd",
@@ -95,7 +97,7 @@ var diffAccepted = []diffRule{
 	accept("only an empty group changes its type, whereas Kafka mixes members of both protocols"),
 	accept("a static member may repeat its first heartbeat, and leave for a restart without naming its instance"),
 	accept("any replication factor is accepted, since every node has every partition"),
-	accept("logd has no transactions, no LogAppendTime, no empty cleanup.policy, and no group with an empty id"),
+	accept("logd has no transactions, no empty cleanup.policy, and no group with an empty id"),
 }
 
 func accept(reason string, patterns ...string) diffRule {

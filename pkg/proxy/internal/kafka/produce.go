@@ -292,6 +292,9 @@ func (p *produceRequest) resultOf(topic string, partition producePartition, outc
 		return result
 	}
 	result.BaseOffset = int64(outcome.Offset)
+	if outcome.AppendTime != 0 {
+		result.LogAppendTime = time.Unix(0, outcome.AppendTime).UnixMilli()
+	}
 	p.conn.produces.succeed(partition.ticket)
 	return result
 }

@@ -30,6 +30,8 @@ type Config struct {
 	Logger   hclog.Logger
 
 	MaxBatchBytes int // the largest batch after translation, at most record.MaxKafkaBatch
+	// DefaultPartitions is for the new topics whose clients name no number. 0 stands for 1.
+	DefaultPartitions int
 
 	// Handshake secures a connection that a listener has accepted.
 	Handshake func(raw net.Conn) (net.Conn, *caller.Conn, error)

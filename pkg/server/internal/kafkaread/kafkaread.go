@@ -3,7 +3,6 @@ package kafkaread
 
 import (
 	"errors"
-	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -95,8 +94,7 @@ func permitTopics[P interface{ GetTopic() uint32 }](by call.Caller, names [][]by
 
 // row returns the catalog's name for a partition, or "" if Kafka's clients can see no such partition.
 func (t *namedTopic) row(partition int32) string {
-	isHidden := partition > 0 && strings.HasSuffix(t.name, record.DeadSuffix)
-	if t.refusal != nil || partition < 0 || isHidden {
+	if t.refusal != nil || partition < 0 {
 		return ""
 	}
 	return record.RowName(t.name, int(partition))
