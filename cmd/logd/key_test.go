@@ -93,6 +93,8 @@ func TestTombstonesAndHolesInPipelines(t *testing.T) {
 	user.ok("topic compact t")
 	require.Equal(t, "2a2false\n3btrue\n5ctrue\n", user.ok(all, "t"))
 	user.ok("topic set -tombstone-age 1s t")
+	user.waitOutput("consume -topic t -template {{.Offset}}", `^2\n5\n$`) // the last record stays
+	user.ok("erase -topic t -record-key c")
 	user.waitOutput("consume -topic t", `^2\n$`)
 	for cursor, s := range map[string]shell{"proxy": user, "node": admin} {
 		for _, flags := range []string{"", "-order newest", "-until 4", "-f -from 0 -until 6", "-cursor " + cursor} {

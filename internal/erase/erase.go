@@ -172,6 +172,11 @@ func (p *partitionPlan) run(ctx context.Context) error {
 			return err
 		}
 	}
+	for _, t := range p.topics {
+		if err := p.releaseTombstone(ctx, t); err != nil {
+			return err
+		}
+	}
 	return nil
 }
 

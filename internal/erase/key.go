@@ -74,6 +74,17 @@ func (p *partitionPlan) deleteKey(ctx context.Context, t *topic) error {
 	return nil
 }
 
+// releaseTombstone erases the key's tombstone if it is the last record of a compacted partition, which would otherwise keep
+// it for ever. It remains a tombstone, and can then expire.
+func (p *partitionPlan) releaseTombstone(ctx context.Context, t *topic) error {
+	end := t.key.tombstoneEnd
+	isLast := end > 0 && end >= t.info.GetNext()
+	if !isLast || t.info.GetKeys() != logv1.KeyMode_KEY_MODE_NEWEST {
+		return nil
+	}
+	return p.erase(ctx, t, Offsets{{end - 1, end}})
+}
+
 // checkKeyDeleted returns an error if Run has left placeholders with the key, and no tombstone that removes them.
 func (p *partitionPlan) checkKeyDeleted() error {
 	var errs []error

@@ -77,6 +77,8 @@ func TestKeysInACluster(t *testing.T) {
 	// Only offset 2 remains, between two holes.
 	_, err = topic.Ensure(ctx, client.TopicSettings{Keys: new(client.KeysNewest), TombstoneAge: new(time.Second)})
 	require.NoError(t, err)
+	_, err = topic.Erase(ctx, 5) // otherwise the last record would stay
+	require.NoError(t, err)
 	for isExpired := false; !isExpired; {
 		isExpired = reason(topic.Read(ctx, 5)) == apierr.ReasonCompacted // on one node; the wait covers the others
 		compaction, err := topic.Compact(ctx)

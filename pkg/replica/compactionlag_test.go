@@ -33,7 +33,7 @@ func TestCompactionSparesRecordsWithinTheLag(t *testing.T) {
 		require.Equal(t, []record.Offset{1, 2, 3}, c.leader().storedOffsets("users"))
 		require.Equal(t, passedAt, c.topic("users").Keys.PassedAt, "no pass runs while no record comes of age")
 		time.Sleep(30 * time.Second)
-		require.Empty(t, c.leader().storedOffsets("users"))
+		require.Equal(t, []record.Offset{3}, c.leader().storedOffsets("users"), "the last record stays")
 	})
 }
 
@@ -58,12 +58,12 @@ func TestARaisedLagKeepsAgingTombstones(t *testing.T) {
 	t.Parallel()
 	withSlowEntries(t, replica.Retain{}, func(t *testing.T, c slowCluster) {
 		c.create("users", record.TopicConfig{Keys: record.KeysNewest, TombstoneAge: oldAge})
-		c.writePacked("1", "")
+		c.writePacked("1", "", "2")
 		c.eventually(func() bool { return c.topic("users").Keys.Aging > 0 }, "compacted")
 		require.NoError(t, c.leader().r.UpdateTopic(t.Context(), "users", record.TopicConfig{CompactionLag: raisedAge}, record.SetsCompactionLag))
 		time.Sleep(2 * oldAge)
-		require.Equal(t, []record.Offset{1}, c.leader().storedOffsets("users"))
+		require.Equal(t, []record.Offset{1, 2}, c.leader().storedOffsets("users"))
 		time.Sleep(2 * oldAge)
-		require.Empty(t, c.leader().storedOffsets("users"))
+		require.Equal(t, []record.Offset{2}, c.leader().storedOffsets("users"))
 	})
 }

@@ -20,7 +20,9 @@ func (r *Replica) SubmitTombstone(ctx context.Context, topic string, id uint64, 
 	}
 	now := r.stamp()
 	part := record.Part{Topic: topic, Count: 1, Records: record.AppendToBatch(nil, record.Tombstone(key, now))}
-	part.IsExempt = r.isAppendOnly(topic) // elsewhere the mark would make an erasure need format 4
+	// From format 5 on, the mark also lets the tombstone expire as a partition's last record. Before, only an append-only
+	// topic needs it, and elsewhere it would make an erasure need format 4.
+	part.IsExempt = r.isAppendOnly(topic) || r.topics.Format() >= entry.Format5
 	part.NamesPartition = r.topics.Format() >= entry.FormatExtended
 	return r.Submit(Batch{Parts: []record.Part{part}, Count: 1, Timestamp: now})
 }

@@ -65,6 +65,7 @@ func TestAnErasureSparesTheVersionsWithinTheLag(t *testing.T) {
 					c.writeVersions("ann", "<secret>")
 					c.writeVersions("bob", "1", "2", "")
 					c.writeVersions("ann", "")
+					c.beginErasure(4, 5) // as the client does, or the last record would stay
 					purge := c.beginErasure(0, 1)
 					if losesLeader {
 						old := c.leader()

@@ -134,6 +134,9 @@ func TestKeysFollowAModelThroughCompactionAndRestarts(t *testing.T) {
 				h.requireOn(c, "k")
 				time.Sleep(2 * time.Second)
 			}
+			last, err := c.appendGroup(keyedPart("k", "last", "v", nil)) // as the last record, a tombstone would stay
+			require.NoError(t, err)
+			h["last"] = []record.Offset{last}
 			time.Sleep(12 * time.Second)
 			h.requireOn(c, "k")
 			for _, n := range c.up() {

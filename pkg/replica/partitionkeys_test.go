@@ -24,15 +24,15 @@ func TestATombstoneStaysOnlyWhileItHidesARecordOfAnotherPartition(t *testing.T) 
 			time.Sleep(15 * time.Second)
 		}
 		deletion := keyedPart("users:2", "ann", "", nil)
-		write(keyedPart("users:1", "ann", "old", nil), deletion, deletion, keyedPart("users:2", "bob", "", nil))
+		write(keyedPart("users:1", "ann", "old", nil), deletion, deletion, keyedPart("users:2", "bob", "", nil), keyedPart("users:2", "eve", "1", nil))
 		require.Equal(t, []record.Offset{0}, c.leader().storedOffsets("users:1"))
-		require.Equal(t, []record.Offset{1}, c.leader().storedOffsets("users:2"))
+		require.Equal(t, []record.Offset{1, 3}, c.leader().storedOffsets("users:2"))
 
 		passedAt := c.topic("users:2").Keys.PassedAt
 		time.Sleep(15 * time.Second)
 		require.Equal(t, passedAt, c.topic("users:2").Keys.PassedAt, "no pass runs while nothing changes")
 
 		write(keyedPart("users:1", "ann", "new", nil))
-		require.Empty(t, c.leader().storedOffsets("users:2"))
+		require.Equal(t, []record.Offset{3}, c.leader().storedOffsets("users:2"))
 	})
 }

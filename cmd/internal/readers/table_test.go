@@ -18,6 +18,7 @@ type cell string
 const (
 	gotValue          cell = "value"
 	gotTombstone      cell = "tombstone"
+	gotNull           cell = "null value"
 	gotPlaceholder    cell = "placeholder"
 	gotKeyPlaceholder cell = "placeholder+key"
 	gotHole           cell = "hole"

@@ -20,6 +20,10 @@ type Hold struct {
 
 	delaysSince atomic.Pointer[time.Time]               // nil: no erasure waits for it
 	purged      atomic.Pointer[manifest.PurgedErasures] // written under Catalog.mu
+
+	// nulls is nil unless the hold is a backup's. That has the settings of its first moment, so it must not get the tombstones
+	// that a later change of them makes.
+	nulls map[uint64]manifest.Nulls
 }
 
 // Hold holds the current view, for work that can begin again. The caller must release it.
@@ -31,6 +35,9 @@ func (c *Catalog) HoldForBackup(description string) *Hold {
 	defer c.mu.Unlock()
 	h := &Hold{View: c.View(), c: c, backup: description}
 	h.purged.Store(new(manifest.PurgedErasures))
+	if description != "" {
+		h.nulls = c.allNulls()
+	}
 	c.holds = append(c.holds, h)
 	return h
 }

@@ -44,9 +44,10 @@ func (c *Catalog) KeyedTopics() []uint64 {
 	return ids
 }
 
-// Unindexed yields the indexes of the runs that may have readable or pinned records of t, but not their keys.
+// Unindexed yields the indexes of the runs that may have readable or pinned records of t, but not their keys, or that may
+// list some of its tombstones as values.
 func (v *View) Unindexed(t *Topic) iter.Seq[int] {
-	return v.plannedBefore(max(t.Keys.Since, t.Keys.PinsSince), t.CompactionFloor(), t.PositionAfter)
+	return v.plannedBefore(max(t.Keys.Since, t.Keys.PinsSince, t.Keys.Nulls.Since), t.CompactionFloor(), t.PositionAfter)
 }
 
 // plannedBefore yields the indexes of the runs that overlap the positions [from, to), and are older than an entry.
@@ -112,6 +113,9 @@ func (c *Catalog) keysAt(t *Topic) (k topicKeys, err error) {
 	switch {
 	case !k.HasKeys():
 		err = ErrNoKeys
+	case k.Keys.Nulls.Since != c.byID[k.ID].staged.Keys.Nulls.Since:
+		// The index in memory is being built again, and this moment would fill it with tombstones that pass for values.
+		err = ErrRestoring
 	case k.Position < k.view.Packed:
 		// The packs are ahead of this moment, and may lack the record that was the newest in it.
 		err = ErrRestoring
@@ -195,29 +199,42 @@ func (k *topicKeys) last(hash record.KeyHash, runs manifest.Runs, onlyTombstones
 		}
 	}
 	err = k.unpacked(hash, func(r pack.KeyRow) bool { take(r, true); return !ok })
+	isOutdated := false
 	for i := len(runs) - 1; i >= 0 && !ok && err == nil; i-- {
+		planned := runs[i].Index.Planned
+		if onlyTombstones && planned < k.Keys.Nulls.Since {
+			return found, false, ErrNotIndexed // any value of the key's history may be a tombstone by now
+		}
 		if err = k.open(&runs[i]); err == nil && k.Keys.TombstoneEnd > 0 {
 			take(k.file.Last(pack.KeyID{Topic: k.ID, Hash: hash, IsTombstone: true}, k.Next))
 		}
 		if err == nil && !onlyTombstones {
 			take(k.file.Last(pack.KeyID{Topic: k.ID, Hash: hash}, k.Next))
 		}
+		isOutdated = k.Keys.Nulls.Outdates(planned, found.Offset)
 	}
 	// Key files keep the rows of deleted and pinned records, which would otherwise bring an expired key back.
-	return found, ok && k.includes(&found), cmp.Or(err, k.file.Err)
+	ok = ok && k.includes(&found)
+	err = cmp.Or(err, k.file.Err)
+	if err == nil && ok && isOutdated && !found.IsTombstone {
+		found.IsTombstone, err = k.isStoredTombstone(&found)
+	}
+	return found, ok, err
 }
 
 // Lookup finds the newest record of a key for a condition, and can do so again cheaply.
 type Lookup struct {
 	record.KeyLookup
-	Hash record.KeyHash
-	seen record.Position
+	Hash       record.KeyHash
+	seen       record.Position
+	nullsSince uint64 // a change may have turned the record into a tombstone
 }
 
 // Refresh brings l up to the end of the named topic. It reads no key file unless records that l has not seen are packed.
 func (c *Catalog) Refresh(l *Lookup, topic string) error {
 	t, err := c.Find(topic)
-	if err != nil || t.ID == l.TopicID && t.Next == l.Next {
+	isCurrent := t.ID == l.TopicID && t.Next == l.Next && t.Keys.Nulls.Since == l.nullsSince
+	if err != nil || isCurrent {
 		return err
 	}
 	return c.withKeys(t.ID, func(k *topicKeys) error {
@@ -225,7 +242,8 @@ func (c *Catalog) Refresh(l *Lookup, topic string) error {
 		runs := k.runs()
 		// Records that were packed since the last lookup have left the index in memory. Only without any can the runs be
 		// skipped.
-		if l.TopicID == k.ID && k.view.Packed <= l.seen && l.seen <= k.Position {
+		stillHolds := l.TopicID == k.ID && l.nullsSince == k.Keys.Nulls.Since
+		if stillHolds && k.view.Packed <= l.seen && l.seen <= k.Position {
 			now = l.KeyLookup
 			runs = nil
 		}
@@ -240,6 +258,7 @@ func (c *Catalog) Refresh(l *Lookup, topic string) error {
 		now.TopicID, now.Next = k.ID, k.Next
 		l.KeyLookup = now
 		l.seen = k.Position
+		l.nullsSince = k.Keys.Nulls.Since
 		return nil
 	})
 }

@@ -73,7 +73,13 @@ func (s *Scanner) visibility(topic uint64) manifest.Visibility {
 	// A purge moves erasures from the current view to the hold. Asking the hold first could miss them in both places.
 	current := s.c.View()
 	purged := s.hold.purgedErasures()
-	return current.Visibility(manifest.Stored(topic)).InOlderFiles(&s.view.Manifest, purged)
+	partition := manifest.Stored(topic)
+	if s.hold != nil && s.hold.nulls != nil {
+		partition.Nulls = s.hold.nulls[topic]
+	} else {
+		partition.Nulls = s.c.nullsOf(topic)
+	}
+	return current.Visibility(partition).InOlderFiles(&s.view.Manifest, purged)
 }
 
 // Advance moves past the batch that Peek has returned.

@@ -191,6 +191,10 @@ func (c *Catalog) put(t machine.Topic) {
 		c.withKeysByID[t.ID] = struct{}{}
 		added = t.Next
 	}
+	if t.Keys.Nulls.Since != s.staged.Keys.Nulls.Since { // the index in memory lists the new tombstones as values
+		delete(c.tails.byTopic, t.ID)
+		added = t.Next
+	}
 	c.tails.note(&t, added, c.View())
 	c.noteLargePart(&t)
 	if s.staged.ID != 0 && !retainsAlike(&s.staged, &t) {
@@ -200,7 +204,7 @@ func (c *Catalog) put(t machine.Topic) {
 	c.journal.note(s)
 }
 
-// retainsAlike reports whether two states of a topic have the same manifest.Rule, apart from erasures and jobs.
+// retainsAlike reports whether two states of a topic have the same manifest.Rule, apart from erasures, jobs and null values.
 func retainsAlike(a, b *machine.Topic) bool {
 	hasSameKeys := a.Config.Keys == b.Config.Keys && a.Keys.Since == b.Keys.Since && a.Keys.PinsSince == b.Keys.PinsSince
 	return a.Floor == b.Floor && a.Pins == b.Pins && hasSameKeys

@@ -19,6 +19,8 @@ func (m *Machine) erase(e *manifest.Erase, result *Result) Verdict {
 	case slices.ContainsFunc(e.Ranges, func(r manifest.Range) bool { return r.From >= r.To || r.To > t.Next }):
 		// A range beyond the topic's end would hide records that are appended later.
 		return NotDelivered
+	case s.overlapsOlderErasure(t, e):
+		return TooManyErasures
 	}
 	if !s.packs.Erase(e, m.Applied, m.Next) {
 		return TooManyErasures
@@ -29,6 +31,9 @@ func (m *Machine) erase(e *manifest.Erase, result *Result) Verdict {
 	s.Changes++
 	if e.Ranges == nil {
 		return Accepted
+	}
+	if t.HasKeys() && slices.ContainsFunc(e.Ranges, func(r manifest.Range) bool { return r.To == t.Next }) {
+		m.noteErasedEnd(s.byID.Edit(t.ID), t.Next)
 	}
 	for _, name := range s.queues.of(t.Name) {
 		if s.consumers.Get(name).JobRows == 0 {

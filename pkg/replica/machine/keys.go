@@ -18,6 +18,11 @@ type Keys struct {
 	TombstoneEnd record.Offset // the offset after its newest tombstone
 	Due          record.Offset // an erasure asks for compaction up to here
 	Partition    PartitionKeys
+
+	// The following are zero before format 5.
+	Nulls        manifest.Nulls
+	NullValueEnd record.Offset // no record from here on was appended with a key and a null value
+	ErasedEnd    record.Offset // the offset after a record that was erased while it was the last, or after an erasure's tombstone
 }
 
 func (k *Keys) fields(c *row.Codec) {
@@ -27,6 +32,9 @@ func (k *Keys) fields(c *row.Codec) {
 	row.Int(c, 22, &k.Due)
 	row.Int(c, 23, &k.PinsSince)
 	row.Message(c, 24, &k.Partition, (*PartitionKeys).fields)
+	row.Message(c, 25, &k.Nulls, (*manifest.Nulls).Fields)
+	row.Int(c, 26, &k.NullValueEnd)
+	row.Int(c, 27, &k.ErasedEnd)
 }
 
 // IsCleanTo reports whether a pass in the topic's current mode has reached an offset.
@@ -68,10 +76,14 @@ func (m *Machine) noteKeys(t *Topic, p *record.Part) {
 	if !t.HasKeys() {
 		return
 	}
-	m.written.pending = append(m.written.pending, appended{record.Batch{First: t.Next, Position: m.Next, Records: p.Records}, t.ID})
+	records := m.noteNulls(t, p)
+	m.written.pending = append(m.written.pending, appended{record.Batch{First: t.Next, Position: m.Next, Records: records}, t.ID})
 	t.noteStrays(p.Records, m.Next+record.Position(p.Count))
-	if n := record.TombstoneEnd(p.Records); n > 0 {
+	if n := record.TombstoneEnd(records); n > 0 {
 		t.Keys.TombstoneEnd = t.Next + record.Offset(n)
+		if p.IsExempt { // only an erasure appends such a tombstone
+			m.noteErasedEnd(t, t.Keys.TombstoneEnd)
+		}
 	}
 }
 
@@ -132,13 +144,30 @@ func (m *Machine) judgeKey(t *Topic, p *record.Part) (Verdict, record.Offset) {
 // setKeyMode prepares t for a configuration. A topic never loses its keys, since its tombstones and holes remain.
 func (m *Machine) setKeyMode(t *Topic, c *record.TopicConfig) {
 	c.Keys = cmp.Or(c.Keys, t.Config.Keys)
-	if c.Keys != t.Config.Keys {
-		t.Keys.Since = cmp.Or(t.Keys.Since, m.Applied)
-		t.Keys.PassedAt = 0
-		if m.Format() >= entry.FormatExtended {
-			t.Keys.PinsSince = cmp.Or(t.Keys.PinsSince, m.Applied)
+	if c.Keys == t.Config.Keys {
+		return
+	}
+	t.Keys.Since = cmp.Or(t.Keys.Since, m.Applied)
+	t.Keys.PassedAt = 0
+	if m.Format() >= entry.FormatExtended {
+		t.Keys.PinsSince = cmp.Or(t.Keys.PinsSince, m.Applied)
+	}
+	if m.Format() >= entry.Format5 && !t.HasKeys() {
+		t.assumeNulls()
+	}
+	if c.Keys == record.KeysNewest {
+		m.beginNewest(t)
+	}
+}
+
+// idsWithKeys returns the ids of the topics with keys, for a caller that edits them.
+func (s *topics) idsWithKeys() (ids []uint64) {
+	for t := range s.byID.All {
+		if t.HasKeys() {
+			ids = append(ids, t.ID)
 		}
 	}
+	return ids
 }
 
 // canCompact reports whether the topics of a swap are as its leader saw them.
@@ -152,7 +181,9 @@ func (s *topics) canCompact(topics []manifest.Compacted) bool {
 		hasOtherMode := !t.HasKeys() || t.Config.Keys != c.Mode
 		// A swap from before the switch to format 4 would claim a pass that has spared the pinned records. An import claims none.
 		missesPins := t.Keys.CoversPins() && !c.CoversPins && c.PassedAt != 0
-		return hasOtherMode || missesPins || !c.Follows(&t.Keys.Compaction, t.Next)
+		// The swap would claim a pass that has taken the new tombstones for values, and would restore the former age.
+		missesNulls := c.NullsSince != t.Keys.Nulls.Since
+		return hasOtherMode || missesPins || missesNulls || !c.Follows(&t.Keys.Compaction, t.Next)
 	})
 }
 

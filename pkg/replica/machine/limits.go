@@ -50,6 +50,9 @@ func (m *Machine) setLimits(format int, limits entry.Limits, result *Result) {
 		s.adoptSettled(result)
 		m.adoptPins()
 	}
+	if s.Format < entry.Format5 && format >= entry.Format5 {
+		m.adoptNulls()
+	}
 	if format > s.Format {
 		s.Format = format
 		s.Changes++

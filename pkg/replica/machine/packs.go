@@ -40,6 +40,7 @@ func (m *Machine) Rule(id uint64) manifest.Rule {
 	r.Keys = t.Config.Keys
 	r.KeysSince = t.Keys.Since
 	r.PinsSince = t.Keys.PinsSince
+	r.Nulls = t.Keys.Nulls
 	return r
 }
 

@@ -14,13 +14,7 @@ func (k *Keys) CoversPins() bool { return k.PinsSince > 0 }
 
 // adoptPins is the keys' part of the switch to format 4.
 func (m *Machine) adoptPins() {
-	var ids []uint64
-	for t := range m.topics.byID.All {
-		if t.HasKeys() {
-			ids = append(ids, t.ID)
-		}
-	}
-	for _, id := range ids {
+	for _, id := range m.topics.idsWithKeys() {
 		t := m.topics.byID.Edit(id)
 		k := &t.Keys
 		if !t.HasPins() {

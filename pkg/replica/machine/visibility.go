@@ -9,11 +9,11 @@ import (
 func (t *Topic) Visibility(m *manifest.Manifest) manifest.Visibility {
 	return m.Visibility(manifest.Partition{
 		ID: t.ID, Next: t.Next, Floor: t.Floor, FirstPin: t.Pins.From,
-		HasKeys: t.HasKeys() || t.Keys.Since > 0, Through: t.Keys.Through, Clean: t.Keys.Clean,
+		HasKeys: t.HasKeys() || t.Keys.Since > 0, Through: t.Keys.Through, Clean: t.Keys.Clean, Nulls: t.Keys.Nulls,
 	})
 }
 
-// noFiles serves the two questions below, which concern only offsets, and so do not depend on any file.
+// noFiles serves the questions that depend on no file: those about offsets, and about records that are being appended.
 var noFiles manifest.Manifest
 
 // ReadEnd returns the offset at which the readers of t stop and wait. See [manifest.Visibility.End].

@@ -27,6 +27,12 @@ type Compaction struct {
 	// The tombstones below Aging have had their effect since AgingSince. 0: no tombstone awaits its age.
 	Aging      record.Offset
 	AgingSince int64
+	// AwaitsRecord says that a pass has removed all those tombstones but one: the last record, which stays until another follows.
+	AwaitsRecord bool
+
+	// MinHorizon is the lowest horizon with which a tombstone may go. It rises when null values become tombstones, since
+	// those can lie below the horizon or the clean offset. They would otherwise go before their age, and unnoticed (K2).
+	MinHorizon record.Offset
 }
 
 // Fields is the stored form of a compaction's progress.
@@ -40,6 +46,8 @@ func (p *Compaction) Fields(c *row.Codec) {
 	row.Int(c, 7, &p.Size)
 	row.Int(c, 8, &p.Aging)
 	row.Int(c, 9, &p.AgingSince)
+	c.Bool(10, &p.AwaitsRecord)
+	row.Int(c, 11, &p.MinHorizon)
 }
 
 // Follows reports whether p may replace old in a topic with that next offset.
@@ -71,6 +79,7 @@ type Compacted struct {
 	Topic      uint64
 	Mode       record.KeyMode // the topic must still have it
 	CoversPins bool           // the pass has begun in format 4
+	NullsSince uint64         // the topic must still have it as Nulls.Since
 
 	DoubtfulBefore record.Offset // as in machine.PartitionKeys; only an import sets it
 }
@@ -84,6 +93,7 @@ func (t *Compacted) fields(c *row.Codec) {
 	row.Int(c, 21, &t.Mode)
 	c.Bool(22, &t.CoversPins)
 	row.Int(c, 23, &t.DoubtfulBefore)
+	row.Int(c, 24, &t.NullsSince)
 }
 
 // OffsetSet is a sparse bitmap. Build it with Add, and then call Seal.

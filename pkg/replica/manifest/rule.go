@@ -18,6 +18,7 @@ type Rule struct {
 	Keys      record.KeyMode
 	KeysSince uint64     // the index of the entry that gave the topic keys
 	PinsSince uint64     // the index from which key files cover pinned records too; 0 in format 3
+	Nulls     Nulls      // the null values that are tombstones
 	Compacted *OffsetSet // what a task of compaction removes; otherwise nil
 }
 

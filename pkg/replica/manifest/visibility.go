@@ -37,6 +37,7 @@ type Partition struct {
 	HasKeys  bool
 	// Through and Clean are those of Compaction.
 	Through, Clean record.Offset
+	Nulls          Nulls
 }
 
 // Stored returns the Partition for a pass over files, which takes whatever offsets it finds there.
@@ -49,7 +50,9 @@ func (m *Manifest) Visibility(p Partition) Visibility {
 
 // Visibility returns what the batches that r retains show. topic is the id of the partition that r belongs to.
 func (r *Rule) Visibility(topic uint64) Visibility {
-	return Visibility{partition: Stored(topic), erased: r.Erased}
+	p := Stored(topic)
+	p.Nulls = r.Nulls
+	return Visibility{partition: p, erased: r.Erased}
 }
 
 // CanShow reports whether the visibilities of m are valid for records that were read under an older manifest. They are not
@@ -65,10 +68,12 @@ func (v Visibility) InOlderFiles(older *Manifest, purged *PurgedErasures) Visibi
 	return v
 }
 
-// Show changes a stored batch into what a reader sees: each erased record becomes a placeholder. It does not write to the
-// memory of b.Records, which other readers may share. Showing a batch again changes nothing.
+// Show changes a stored batch into what a reader sees: each erased record becomes a placeholder, and a null value may become
+// a tombstone. It does not write to the memory of b.Records, which other readers may share. Showing a batch again changes nothing.
 func (v Visibility) Show(b *record.Batch) {
 	id := v.partition.ID
+	// Tombstones come first. An erasure keeps a tombstone, but would give a null value a placeholder, and so revive its key.
+	v.partition.Nulls.show(id, v.erased, b)
 	if len(v.erasedEarlier) > 0 {
 		v.erasedEarlier.Hide(id, b)
 	}
@@ -96,8 +101,8 @@ func (v Visibility) ShowAll(batches []record.Batch) []record.Batch {
 	return batches
 }
 
-// Hides reports whether Show changes any of the offsets [from, to). If it does not, a caller may trust what an index says
-// about them, or copy their files unread.
+// Hides reports whether Show erases any of the offsets [from, to). If it does not, a caller may trust the times that an index
+// has for them, or copy their files unread.
 func (v Visibility) Hides(from, to record.Offset) bool {
 	id := v.partition.ID
 	if v.purged != nil && v.purged.overlap(id, from, to) {
@@ -124,16 +129,17 @@ func (v Visibility) AllowsHoles() bool { return v.partition.HasKeys }
 // must then make up the holes.
 func (v Visibility) IsSparse() bool { return v.partition.Through > 0 }
 
-// Version changes whenever records of the partition may have been deleted, erased or compacted. An append leaves it as it is.
+// Version changes whenever records of the partition may have been deleted, erased, compacted or turned into tombstones.
+// An append leaves it as it is.
 // A cache takes it before it reads: a later one could make a value look current that was erased during the read.
 func (v Visibility) Version() Version {
 	p := v.partition
-	return Version{id: p.ID, floor: p.Floor, firstPin: p.FirstPin, through: p.Through, clean: p.Clean, lastErasure: v.lastErasure}
+	return Version{id: p.ID, floor: p.Floor, firstPin: p.FirstPin, through: p.Through, clean: p.Clean, lastErasure: v.lastErasure, nullsSince: p.Nulls.Since}
 }
 
 // Version is the result of Visibility.Version. Compare two with ==. No partition has the zero value.
 type Version struct {
-	id, lastErasure          uint64
-	floor                    record.Position
-	firstPin, through, clean record.Offset
+	id, lastErasure, nullsSince uint64
+	floor                       record.Position
+	firstPin, through, clean    record.Offset
 }

@@ -73,17 +73,21 @@ func joinErasures(all manifest.Erasures) (joined manifest.Erasures) {
 	return joined
 }
 
-// Visible returns the records of an entry's batch, with placeholders for erased ones. A batch that was not accepted may be a
-// retry of any other, so it has no visible records if its topic has an erasure.
+// Visible returns the records of an entry's batch as readers see them, so with placeholders for erased ones. A batch that was
+// not accepted may be a retry of any other, so it has no visible records if its topic has an erasure.
 func (s Records) Visible(b *Batch) []byte {
 	rule := manifest.Rule{Erased: s.erased}
 	switch {
-	case len(s.erased) == 0:
-		return b.Records
 	case b.Verdict == VerdictAccepted:
+		if s.records != nil {
+			t, _ := s.records.m.TopicByID(b.TopicID)
+			rule.Nulls = t.Keys.Nulls
+		}
 		hidden := record.Batch{First: b.FirstOffset, Count: b.Count, Records: b.Records}
 		rule.Visibility(b.TopicID).Show(&hidden)
 		return hidden.Records
+	case len(s.erased) == 0:
+		return b.Records
 	case s.records != nil:
 		if t, ok := s.records.m.Topic(b.Topic); ok && !rule.Visibility(t.ID).Hides(0, math.MaxUint64) {
 			return b.Records

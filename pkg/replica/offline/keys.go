@@ -63,7 +63,9 @@ func (r *records) withoutDeleted(visit visitor) (visitor, error) {
 		r.deleted = map[pack.KeyID]record.Offset{}
 		err := r.walkLog(r.o.logStart(), r.logFrom, func(b *pack.Batch) error {
 			if t, _ := r.m.TopicByID(b.Topic); b.First < t.Keys.Through {
-				for row := range pack.KeyRows(b.Topic, &b.Batch) {
+				shown := b.Batch
+				t.Visibility(new(manifest.Manifest)).Show(&shown) // a null value may have become a tombstone
+				for row := range pack.KeyRows(b.Topic, &shown) {
 					if row.IsTombstone && row.Offset < t.Keys.Through {
 						r.deleted[pack.KeyID{Topic: b.Topic, Hash: row.Hash}] = row.Offset
 					}

@@ -16,7 +16,7 @@ var maxRemovedWords = 1 << 20
 // Removal is the records that compaction takes out of one run. It depends only on the key files and on the topics of the
 // swap, so each node finds the same (S2).
 type Removal struct {
-	// Topics are those that lose any record. Horizon is the offset after the last tombstone that goes, or 0.
+	// Topics are those that lose any record. Horizon lies after the last tombstone that goes, or is 0.
 	Topics    []manifest.Compacted
 	IsPartial bool // the run may have further such records
 	// Hiding lists the partitions that must keep an expired tombstone, because another partition still has an older
@@ -184,12 +184,15 @@ func (c *compactor) removeDeleted() {
 	}
 }
 
-// removeTombstones removes the tombstones below the horizon. It returns the offset after the last one removed, and
-// whether one had to stay for another partition.
+// removeTombstones removes the tombstones below the horizon. It returns the horizon that this brings, which is
+// normally the offset after the last one removed, and whether one had to stay for another partition.
 //
 // An earlier pass should have removed the records that these tombstones delete. It checks that again, because with a
 // wrong clean offset, removing a tombstone would bring its key back.
 func (c *compactor) removeTombstones() (end record.Offset, isHiding bool) {
+	if c.Horizon < c.MinHorizon {
+		return 0, false
+	}
 	for r := range c.rowsOf(&c.own, true) {
 		isNeeded := r.Offset >= c.Horizon
 		for i := c.at; i >= 0 && c.runs[i].To > c.Floor && !isNeeded; i-- {
@@ -202,7 +205,7 @@ func (c *compactor) removeTombstones() (end record.Offset, isHiding bool) {
 			isHiding = true
 		default:
 			c.removed.Add(r.Offset)
-			end = max(end, r.Offset+1)
+			end = max(end, r.Offset+1, c.MinHorizon)
 		}
 	}
 	return end, isHiding

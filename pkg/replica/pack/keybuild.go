@@ -7,6 +7,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/manifest"
 )
 
@@ -16,24 +17,37 @@ var sortRows = 1 << 19
 
 // rowFilter removes the rows of records that rules no longer retain. It expects many rows of one topic in succession.
 type rowFilter struct {
-	rules manifest.Rules
-	topic uint64
-	rule  manifest.Rule
+	rules  manifest.Rules
+	output uint64 // the index at which the task's output is planned
+	topic  uint64
+	rule   manifest.Rule
 }
 
-// keeps reports whether a row belongs in the key file of a run that was planned at that index.
-func (f *rowFilter) keeps(r *KeyRow, planned uint64) bool {
+// turnTo makes f.rule that of the row's topic.
+func (f *rowFilter) turnTo(r *KeyRow) {
 	if r.Topic != f.topic {
 		f.topic = r.Topic
 		f.rule = f.rules(r.Topic)
 	}
+}
+
+// keeps reports whether a row belongs in the key file of a run that was planned at that index, and may pass from there
+// to the output.
+func (f *rowFilter) keeps(r *KeyRow, planned uint64) bool {
+	f.turnTo(r)
 	switch {
-	case f.rule.Compacted.Has(r.Offset):
+	case f.rule.Compacted.Has(r.Offset), learnsNulls(&f.rule, r.Offset, planned, f.output):
 		return false
 	case r.Position >= f.rule.Floor:
 		return true
 	}
 	return f.rule.IndexesPinsAt(planned) && f.rule.CountPinned(manifest.Range{From: r.Offset, To: r.Offset + 1}) > 0
+}
+
+// learnsNulls reports whether a task must read the record at an offset again, because it may be a null value that has
+// become a tombstone. input and output are the indexes at which the two key files are planned.
+func learnsNulls(rule *manifest.Rule, offset record.Offset, input, output uint64) bool {
+	return rule.Nulls.Outdates(input, offset) && !rule.Nulls.Outdates(output, offset)
 }
 
 // isIndexed reports whether a key file may have rows of the topic.
@@ -79,13 +93,14 @@ func (s *Store) collectKeys(t *Task, inputs manifest.Runs, output *manifest.Run,
 func (s *Store) deriveKeys(t *Task, run *manifest.Run, after, upTo uint64, take func(*KeyRow)) error {
 	isSkipped := func(k *Chunk) bool {
 		rule := t.Rules(k.Topic)
-		addsReadable := rule.HasKeysAt(upTo) && !rule.HasKeysAt(after) && k.End > rule.Floor
-		addsPinned := rule.IndexesPinsAt(upTo) && !rule.IndexesPinsAt(after) && k.pinned(&rule) > 0
+		isRenewed := learnsNulls(&rule, k.First, after, upTo)
+		addsReadable := rule.HasKeysAt(upTo) && (!rule.HasKeysAt(after) || isRenewed) && k.End > rule.Floor
+		addsPinned := rule.IndexesPinsAt(upTo) && (!rule.IndexesPinsAt(after) || isRenewed) && k.pinned(&rule) > 0
 		return !addsReadable && !addsPinned
 	}
 	var buf buffers
 	var r KeyRow
-	retained := rowFilter{rules: t.Rules}
+	retained := rowFilter{rules: t.Rules, output: upTo}
 	for k, err := range s.walk(run, bound{}, isSkipped) {
 		if err != nil {
 			return err
@@ -117,10 +132,11 @@ func (s *Store) deriveKeys(t *Task, run *manifest.Run, after, upTo uint64, take 
 }
 
 // scanKeys calls take for each retained row of a key file, and reports whether all its rows are retained. It returns
-// ErrMismatch if a lookup would miss a row, because the rows are out of order or the Bloom filter lacks one.
-func (s *Store) scanKeys(t *Task, from keySource, take func(*KeyRow)) (isWhole bool, _ error) {
+// ErrMismatch if a lookup would miss a row, because the rows are out of order or the Bloom filter lacks one. output is
+// as in rowFilter.
+func (s *Store) scanKeys(t *Task, from keySource, output uint64, take func(*KeyRow)) (isWhole bool, _ error) {
 	reader := new(KeyReader).Open(s, &from.file)
-	retained := rowFilter{rules: t.Rules}
+	retained := rowFilter{rules: t.Rules, output: output}
 	isWhole = true
 	last := KeyRow{KeyID: KeyID{IsTombstone: true}}
 	for r := reader.first(); r != nil; r = reader.Next() {
@@ -170,7 +186,7 @@ func (w *writer) addKeys(inputs manifest.Runs) {
 	if len(files) == 1 && w.err == nil {
 		isWhole := sorted != nil
 		if !isWhole {
-			isWhole, w.err = w.s.scanKeys(w.Task, files[0], func(*KeyRow) {})
+			isWhole, w.err = w.s.scanKeys(w.Task, files[0], w.run.Index.Planned, func(*KeyRow) {})
 		}
 		if isWhole { // so the rewrites of a busy topic do not copy its neighbours' keys
 			w.run.Keys = files[0].file
@@ -199,7 +215,7 @@ func (w *writer) mergeKeys(files []keySource) manifest.File {
 		insert(r, r.first())
 	}
 	out := keyWriter{writer: w}
-	retained := rowFilter{rules: w.Rules}
+	retained := rowFilter{rules: w.Rules, output: w.run.Index.Planned}
 	for len(readers) > 0 && w.err == nil {
 		r := readers[len(readers)-1]
 		readers = readers[:len(readers)-1]
@@ -215,18 +231,25 @@ func (w *writer) mergeKeys(files []keySource) manifest.File {
 func (s *Store) verifyKeys(t *Task, inputs manifest.Runs, output *manifest.Run) error {
 	var sum uint64
 	var scratch []byte
+	planned := output.Index.Planned
+	current := rowFilter{rules: t.Rules}
 	add := func(r *KeyRow) {
-		scratch = appendKeyRow(scratch[:0], r, new(KeyRow))
+		current.turnTo(r)
+		compared := *r
+		// An outdated key file may list a null value as either kind, depending on when the leader has asked for the rule.
+		// Nothing trusts that kind, so comparing it would only refuse a correct output.
+		compared.IsTombstone = r.IsTombstone && !current.rule.Nulls.Outdates(planned, r.Offset)
+		scratch = appendKeyRow(scratch[:0], &compared, new(KeyRow))
 		sum += xxhash.Sum64(scratch)
 	}
 	files, err := s.collectKeys(t, inputs, output, add)
 	for i := 0; i < len(files) && err == nil; i++ {
-		_, err = s.scanKeys(t, files[i], add)
+		_, err = s.scanKeys(t, files[i], planned, add)
 	}
 	// The output's rows must bring the sum back to zero.
 	sum = -sum
 	if err == nil {
-		_, err = s.scanKeys(t, keysOf(output), add)
+		_, err = s.scanKeys(t, keysOf(output), planned, add)
 	}
 	if err == nil && sum != 0 {
 		return ErrMismatch

@@ -196,7 +196,7 @@ func FuzzKeyFile(f *testing.F) {
 		w := keyWriter{writer: &writer{Task: r.task(), s: r.Store}}
 		w.tables = append(appendFence(nil, w.put(first, slices.Concat(filter, appendFence(nil, w.put(first, block)), fences))), fences...)
 		file := w.close()
-		_, _ = r.scanKeys(r.task(), keySource{file: file}, func(*KeyRow) {})
+		_, _ = r.scanKeys(r.task(), keySource{file: file}, 0, func(*KeyRow) {})
 		got, ok := new(KeyReader).Open(r.Store, &file).Last(first.KeyID, 9)
 		require.True(t, !ok || got.KeyID == first.KeyID)
 	})

@@ -112,7 +112,7 @@ func (s *Store) KeysCost(run *manifest.Run, rules manifest.Rules, asOf uint64) i
 		}
 		switch {
 		case k.End <= rule.Floor:
-		case rule.HasKeysAt(run.Index.Planned):
+		case rule.HasKeysAt(run.Index.Planned) && !learnsNulls(&rule, k.First, run.Index.Planned, asOf):
 			kept += k.rows(k.Count - removed)
 		case rule.HasKeysAt(asOf):
 			added += k.rows(k.Count)

@@ -39,3 +39,28 @@ func (p *Packer) RemovesYoungTombstones(s *manifest.Swap) bool {
 		return c.Horizon > p.maxHorizon(&t, outdated)
 	})
 }
+
+// updateTimer sets the timer of a topic's tombstones at the end of the pass. c has the new clean offset.
+//
+// A topic has one timer: the tombstones below Aging have waited since AgingSince. It restarts only when they are gone, or
+// each pass would make them wait anew.
+func (p *passTopic) updateTimer(c *manifest.Compaction, tombstoneEnd record.Offset, now int64) {
+	leavesOnlyLast := p.keepsLast && p.horizon+1 == c.Aging
+	if leavesOnlyLast && !p.isHiding {
+		// The timer stays expired, so the last record goes as soon as another follows.
+		c.AwaitsRecord = true
+		return
+	}
+	if p.horizon < c.Aging && !leavesOnlyLast {
+		return
+	}
+	c.Aging, c.AgingSince = 0, 0
+	c.AwaitsRecord = false
+	// A tombstone that had to stay, because it hides a record of another partition, also restarts the timer, so that a
+	// later pass looks at it again.
+	mayHaveTombstones := min(tombstoneEnd, c.Clean) > p.horizon || p.horizon < c.MinHorizon || p.isHiding
+	// Below MinHorizon, the pass that the timer brings could remove nothing.
+	if mayHaveTombstones && c.Clean >= c.MinHorizon {
+		c.Aging, c.AgingSince = c.Clean, now
+	}
+}

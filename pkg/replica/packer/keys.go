@@ -38,7 +38,7 @@ type keyWork struct {
 	surveyAt     time.Time
 	floorFlushAt time.Time                // see floorFlushPause
 	unindexed    map[manifest.Number]bool // the indexes of runs that lack some topic's keys
-	awaited      map[manifest.Number]bool // those of them for which retention waits
+	awaited      map[manifest.Number]bool // those of them for which retention or a former compaction waits
 	missingSince time.Time                // since when this node lacks a key file; zero: it has all
 	pass         pass
 	paused       *pass                // continues after the pass of a purge; nil: the current pass is an ordinary one
@@ -67,11 +67,18 @@ type passTopic struct {
 	id               uint64
 	mode             record.KeyMode
 	coversPins       bool
+	nullsSince       uint64
 	lag              time.Duration
 	through, horizon record.Offset
+	keepsLast        bool            // the horizon spares an expired tombstone, because that is the last record
 	skipsTo          record.Position // the end of the last run that it has skipped; then it does not become clean
 	isHiding         bool            // see pack.Removal.Hiding
 	progress         uint64          // leader.progressOf when a pass was planned that may remove all tombstones; otherwise 0
+}
+
+// compacted returns the topic as the swaps of the pass name it, with its progress so far.
+func (p *passTopic) compacted(t *catalog.Topic) manifest.Compacted {
+	return manifest.Compacted{Compaction: t.Keys.Compaction, Topic: p.id, Mode: p.mode, CoversPins: p.coversPins, NullsSince: p.nullsSince}
 }
 
 // survey finds the runs to index, and the topics of the next pass.
@@ -94,7 +101,8 @@ func (l *leader) survey(v *catalog.View, disk Disk) {
 		for i := range v.Unindexed(&t) {
 			w.unindexed[v.Runs[i].Index.Number] = true
 			canJoin = false
-			if t.AwaitsPass() {
+			// A topic that was compacted before must not stop for lack of space, or nothing might free a full disk.
+			if t.AwaitsPass() || t.HasOutdatedRows(&v.Runs[i]) {
 				w.awaited[v.Runs[i].Index.Number] = true
 			}
 		}
@@ -137,13 +145,18 @@ func (l *leader) planPass(v *catalog.View, t *catalog.Topic, outdated map[string
 	age := t.Config.EffectiveTombstoneAge()
 	now := l.Guarded.Read().Stamp // as in endPass, or a pass could find its own time in the future
 	since := func(unixNano int64) time.Duration { return now.Sub(time.Unix(0, unixNano)) }
-	p = passTopic{id: t.ID, mode: t.Config.Keys, coversPins: k.CoversPins(), lag: t.Config.CompactionLag, horizon: k.Horizon}
-	isAged := l.hasAgedTombstones(t, outdated) && !l.isResting(v, t)
+	p = passTopic{id: t.ID, mode: t.Config.Keys, coversPins: k.CoversPins(), nullsSince: k.Nulls.Since, lag: t.Config.CompactionLag, horizon: k.Horizon}
+	limit := t.HorizonLimit(l.Catalog.Format())
+	keepsLast := limit < k.Aging
+	// If only the last record is left to remove, each pass would end as the one before, and the next would be due at once.
+	isWaiting := keepsLast && k.AwaitsRecord
+	isAged := l.hasAgedTombstones(t, outdated) && !isWaiting && !l.isResting(v, t)
 	mayHaveReplaced := p.mode == record.KeysNewest && (t.Next > k.Clean || k.PassedAt == 0)
 	// A mirror's copy takes its clean offset and horizon from the source. Until its own first pass, they do not show
 	// whether its tombstones have taken effect here.
 	mayHaveDeleted := k.TombstoneEnd > k.Clean || k.PassedAt == 0 && k.TombstoneEnd > 0
-	isDirty := mayHaveReplaced || mayHaveDeleted
+	mayReachMinHorizon := k.Clean < k.MinHorizon && k.MinHorizon <= t.Next
+	isDirty := mayHaveReplaced || mayHaveDeleted || mayReachMinHorizon
 	_, isAwaited := l.purge.passes[t.ID]
 	// A pass covers only packs, so one before the purge's flush would miss the newest tombstones.
 	isForced := isAwaited && v.LogFloor() >= l.purge.end
@@ -177,9 +190,10 @@ func (l *leader) planPass(v *catalog.View, t *catalog.Topic, outdated map[string
 		isAged = isAged && k.Aging <= horizon
 	}
 	if isAged {
-		p.horizon = k.Aging
+		p.horizon = min(k.Aging, limit)
+		p.keepsLast = keepsLast
 	}
-	if isAged && k.TombstoneEnd <= p.horizon {
+	if isAged && k.TombstoneEnd <= k.Aging {
 		p.progress = l.progressOf(v, t)
 	}
 	p.through = max(end, k.Through)
@@ -208,8 +222,8 @@ func (l *leader) passTask(v *catalog.View, disk Disk, space func() Space) *task 
 }
 
 // passTopics yields the topics that are still in the pass, with their current state. A topic leaves the pass for good
-// if its plan no longer holds: its mode of keys or the format has changed, its lag has risen, a topic block disputes
-// it, or a mirror has raised its clean offset beyond the plan.
+// if its plan no longer holds: its mode of keys or the format has changed, its null values have become tombstones, its
+// lag has risen, a topic block disputes it, or a mirror has raised its clean offset beyond the plan.
 func (l *leader) passTopics(yield func(passTopic, *catalog.Topic) bool) {
 	p := &l.keys.pass
 	outdated := l.Outdated()
@@ -220,7 +234,8 @@ func (l *leader) passTopics(yield func(passTopic, *catalog.Topic) bool) {
 		// or endPass would treat those as removed.
 		p.topics[i].horizon = min(p.topics[i].horizon, l.maxHorizon(&t, outdated))
 		hasNewRules := t.Config.Keys != p.topics[i].mode || t.Keys.CoversPins() != p.topics[i].coversPins || t.Config.CompactionLag > p.topics[i].lag
-		if hasNewRules || t.Keys.Clean > p.topics[i].through || l.isDisputed(&t, outdated) {
+		hasNewTombstones := t.Keys.Nulls.Since != p.topics[i].nullsSince
+		if hasNewRules || hasNewTombstones || t.Keys.Clean > p.topics[i].through || l.isDisputed(&t, outdated) {
 			p.topics[i].id = 0 // it misses this run, so it must not become clean
 			continue
 		}
@@ -306,7 +321,7 @@ func (l *leader) findRemoval(v *catalog.View, run *manifest.Run, work *pack.Task
 			unreadable[t.ID] = true
 			failed = err
 		}
-		c := manifest.Compacted{Compaction: t.Keys.Compaction, Topic: due.id, Mode: due.mode, CoversPins: due.coversPins}
+		c := due.compacted(t)
 		c.Through = due.through
 		c.Horizon = max(c.Horizon, due.horizon)
 		c.Floor = max(c.Floor, t.Floor)
@@ -367,21 +382,13 @@ func (l *leader) endPass(v *catalog.View) (s manifest.Swap) {
 		if due.skipsTo > 0 {
 			continue
 		}
-		c := manifest.Compacted{Compaction: t.Keys.Compaction, Topic: due.id, Mode: due.mode, CoversPins: due.coversPins}
+		c := due.compacted(t)
 		// A time from a clock that was ahead would keep the tombstones until then.
 		c.AgingSince = min(c.AgingSince, now)
 		c.Clean = due.through
 		c.PassedAt = now
 		c.Size = sizes[due.id]
-		// A topic has one timer for its tombstones: those below Aging have waited since AgingSince. Restart it only
-		// when they are gone, or each pass would make them wait anew. A tombstone that had to stay, because it hides a
-		// record of another partition, also restarts the timer, so that a later pass looks at it again.
-		if due.horizon >= c.Aging {
-			c.Aging, c.AgingSince = 0, 0
-			if min(t.Keys.TombstoneEnd, c.Clean) > due.horizon || due.isHiding {
-				c.Aging, c.AgingSince = c.Clean, now
-			}
-		}
+		due.updateTimer(&c.Compaction, t.Keys.TombstoneEnd, now)
 		s.Compacted = append(s.Compacted, c)
 	}
 	return s
