@@ -163,6 +163,7 @@ func (w *world) checkRecords(t *topic, s *seenTopic) {
 			w.checkContent(t, r, got)
 			w.checkKept(t, &r.fate, w.mustDelete(t, r), describe)
 			w.countSpared(t, r)
+			w.countIf("spared last record", t.keepsLast(r) && r.isPacked && time.Since(r.appendedAt) > 3*tombstoneAgeOf(t.config))
 			r.seenAt = time.Now()
 		case r.isReadable():
 			if r.offset >= s.Lowest { // retention leaves no holes
@@ -170,6 +171,7 @@ func (w *world) checkRecords(t *topic, s *seenTopic) {
 			}
 			w.checkGone(&r.fate, describe)
 			w.countGone(t, r)
+			w.countIf("gone as a late tombstone", !r.changedAt.IsZero() && slices.Equal(r.allowed, []cause{tombstoneAge}))
 			r.goneAt = time.Now()
 			r.wentInFormat3 = !w.hasFormat4()
 		}

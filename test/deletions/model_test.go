@@ -51,6 +51,9 @@ type topic struct {
 
 	given          pairs  // by Kafka's clients; immutable, and only in partition 0
 	forcedTo       uint64 // an erasure has asked for the compaction of the records below it
+	erasedTo       uint64 // the end when an erasure may last have named the last record
+	compactedFrom  uint64 // the end when null values may last have become tombstones
+	format         *int   // the cluster's
 	appendOnlyFrom uint64
 	start          reportedStart
 	requests       []*logv1.NewJob // those of the last Jobs.Add
@@ -70,6 +73,7 @@ type item struct {
 	seenAt      time.Time // the last check at which plain readers got it
 	goneAt      time.Time // zero while plain readers get it
 	dueAt       time.Time // zero unless it was scheduled
+	changedAt   time.Time // zero unless it was a null value, and has become a tombstone
 	replacedBy  *item     // the next record of its key
 	deletedBy   *item     // the next tombstone of its key
 	isTombstone bool
@@ -166,7 +170,7 @@ func (r *item) schedule(delay time.Duration) {
 }
 
 func (m *model) addTopic(name string, id uint64, c record.TopicConfig) {
-	m.topics[name] = &topic{name: name, id: id, config: c, queues: map[string]*queue{}, cursors: map[string]*cursor{}}
+	m.topics[name] = &topic{name: name, id: id, config: c, format: &m.format, queues: map[string]*queue{}, cursors: map[string]*cursor{}}
 }
 
 // append adds a record, and its job to each queue.
@@ -176,6 +180,7 @@ func (t *topic) append(r *item) {
 	if t.config.AppendOnly {
 		r.maxSize += writerBytes
 	}
+	r.isTombstone = r.isTombstone || t.deletesByNull(r)
 	r.note("appended: key %q, %d bytes, tombstone %t, with %v", r.key, len(r.value), r.isTombstone, t.config)
 	for _, older := range t.withKey(r.key) {
 		if older.replacedBy == nil {
@@ -216,8 +221,12 @@ func (t *topic) configure(c record.TopicConfig) {
 		t.appendOnlyFrom = t.next()
 	}
 	t.given = t.given.afterNativeChange(t.config, c)
+	wasCompacted := t.isCompacted()
 	t.config = c
 	t.changedAt = time.Now()
+	if !wasCompacted {
+		t.makeTombstones()
+	}
 }
 
 func (t *topic) trim(before uint64, c cause) {

@@ -148,7 +148,11 @@ func (w *world) upgrade() {
 		_, err := nodev1.NewNodeClient(cl.Conn()).Upgrade(ctx, &nodev1.UpgradeRequest{})
 		return err
 	}, func() {
+		isSwitch := w.format < newestFormat
 		w.format = newestFormat
+		if isSwitch {
+			w.adoptNulls()
+		}
 		w.calmSince = time.Now() // the leader has yet to index the pinned records
 	})
 }

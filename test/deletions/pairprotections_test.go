@@ -39,6 +39,15 @@ var protections = []protection{
 		tombstone := t.records[1]
 		return func() bool { return w.hasRecord(t, tombstone) }
 	}},
+	{"last record", func(w *world, t *topic) func() bool {
+		w.guardRecord(t, change{"Keys": record.KeysNewest, "TombstoneAge": 5 * time.Second}, 1)
+		w.deleteKey(t, ownKey)
+		if t.isCompacted() { // format 4 would remove the expired tombstone
+			w.pack(t)
+			w.sleep(12 * time.Second)
+		}
+		return func() bool { return w.hasRecord(t, t.records[1]) || t.next() > 2 }
+	}},
 	{"deleted key", guardDeletedKey},
 
 	{"keep_unfinished", func(w *world, t *topic) func() bool { return w.guardUnfinished(t, 0) }},

@@ -230,10 +230,12 @@ func (t *topic) maxCompactedBytes(from uint64) (sum int64) {
 func (t *topic) mayCompact(r *item, v view) []cause {
 	isRipe := func(r *item) bool { return r != nil && !r.isWithinLag(v.TopicConfig) }
 	switch {
+	case r.changedAt.After(time.Now().Add(-tombstoneAgeOf(v.TopicConfig))):
 	case isRipe(r.deletedBy):
 		return []cause{keyDeleted}
 	case isRipe(r.replacedBy) && v.Keys == record.KeysNewest:
 		return []cause{replaced}
+	case t.keepsLast(r):
 	case r.isTombstone && isRipe(r) && time.Since(t.earliestApplied(r)) >= tombstoneAgeOf(v.TopicConfig):
 		return []cause{tombstoneAge}
 	}
@@ -349,7 +351,7 @@ func (m *model) mustDelete(t *topic, r *item) deadlines {
 	if why := t.mustCompact(r, t.config.CompactionLag); why != "" {
 		due[why] = pause
 	}
-	if r.isTombstone && r.isPacked && !r.isWithinLag(t.config) && !m.mayHide(t, r) {
+	if r.isTombstone && r.isPacked && !r.isWithinLag(t.config) && !m.mayHide(t, r) && !t.mayAwaitRecord(r) {
 		due[tombstoneAge] = 3 * pause // one until it is applied, and then "one to two times the topic's tombstone_age"
 	}
 	return due

@@ -208,6 +208,9 @@ func (w *world) noteErasure(source *topic, matches func(*item) bool) {
 		if slices.ContainsFunc(t.records, matches) {
 			t.forceCompaction()
 		}
+		if t.next() > 0 && matches(t.records[t.next()-1]) {
+			t.erasedTo = t.next()
+		}
 		for _, r := range t.records {
 			if r.isTombstone || r.isErased || !matches(r) {
 				continue

@@ -169,6 +169,9 @@ func (r *simReader) checkPage(q *catalog.KeyQuery, page *catalog.KeyPage) {
 		r.checkBatch(r.want, &page.Records[i])
 		got = append(got, page.Records[i].First)
 	}
+	if r.mayPrecedeTombstones() {
+		return
+	}
 	t := &page.Topic
 	for _, at := range r.want.byKey[string(q.Key)] {
 		rec := &r.want.records[at]
@@ -215,12 +218,12 @@ func (r *simReader) checkSparse(b *record.Batch, clean, horizon record.Offset, r
 		case b.IsHole() && !r.want.mayLack(at):
 			r.fail(ruleCompaction, "offset %d is in the hole [%d, %d) (a read of pins: %t), with %+v: %+v", at, b.First, b.Next(), readsPins, r.want.compaction, *rec)
 		case r.since == 0 || r.want.deleted != nil: // the two offsets belong to another state
-		case b.IsHole() && rec.isTombstone && at >= horizon:
+		case b.IsHole() && rec.isTombstone && !rec.mayBeGone && at >= horizon:
 			r.fail(ruleTombstones, "tombstone %d is gone, and the horizon is %d", at, horizon)
 		case b.IsHole() || rec.hiddenBy != 0:
-		case rec.isDeletedBelow(clean):
+		case rec.isDeletedBelow(clean) && !r.want.records[rec.tombstone].wasNull: // the clean offset may precede that tombstone
 			r.fail(ruleTombstones, "record %d has outlived tombstone %d, and the clean offset is %d", at, rec.tombstone, clean)
-		case rec.isTombstone && !r.want.hidesValue(rec), r.want.isObsolete(rec):
+		case rec.isTombstone && !r.want.hidesValue(rec) && !r.awaitsRecord(at), r.want.isObsolete(rec):
 			r.uncompacted = append(r.uncompacted, at)
 		}
 	}

@@ -23,6 +23,7 @@ const simTombstoneAge = 3 * time.Second
 
 // simIndex is what the model knows about a topic's keys. It never forgets a record.
 type simIndex struct {
+	simNulls
 	byKey         map[string][]record.Offset // nil: the topic has no keys
 	compaction    manifest.Compaction        // of the newest swap
 	replacedBelow record.Offset              // compaction has come so far while the topic kept only the newest
@@ -30,6 +31,7 @@ type simIndex struct {
 
 // simKeyRow is a record's place among those of its key.
 type simKeyRow struct {
+	simNull
 	isIndexed, isTombstone bool
 	indexedAt              time.Time
 	successor, tombstone   record.Offset // the key's next record of any kind, and its next tombstone; 0: none
@@ -42,6 +44,7 @@ func (t *simTopic) configure(to record.TopicConfig) {
 	t.config = to
 	if getsKeys {
 		t.byKey = map[string][]record.Offset{}
+		t.mayHaveNulls = t.hasRecords()
 	}
 	for offset := range t.records {
 		if r := &t.records[offset]; getsKeys {
@@ -93,7 +96,7 @@ func (t *simTopic) isObsolete(r *simRecord) bool {
 func (t *simTopic) mayLack(offset record.Offset) bool {
 	r := &t.records[offset]
 	if r.isTombstone {
-		return offset < t.compaction.Horizon
+		return offset < t.compaction.Horizon || r.mayBeGone
 	}
 	return r.isDeletedBelow(t.compaction.Through) || 0 < r.successor && r.successor < t.replacedBelow
 }
@@ -132,14 +135,14 @@ func (m *simModel) judgeKey(p *record.Part) (machine.Verdict, record.Offset) {
 }
 
 // forceCompaction notes what an erasure must purge besides its ranges. It reports false if the erasure has to wait for the
-// purge of one from before the topic had keys.
+// purge of one from before the topic had keys, or before its null values became tombstones.
 func (m *simModel) forceCompaction(index uint64, e *manifest.Erase) bool {
 	if e.Topic == 0 || m.topics[e.Topic-1].byKey == nil {
 		return true
 	}
 	t := m.topics[e.Topic-1]
 	for _, r := range e.Ranges {
-		if slices.ContainsFunc(m.erasures.In(t.id, r.From, r.To), func(x manifest.Erasure) bool { return !x.KeepsKeys }) {
+		if slices.ContainsFunc(m.erasures.In(t.id, r.From, r.To), func(x manifest.Erasure) bool { return !x.KeepsKeys || x.Index < uint64(t.nullsBy) }) {
 			return false
 		}
 	}

@@ -26,7 +26,13 @@ func (m *simModel) setLimits(format int, limits entry.Limits) {
 	if m.format < entry.FormatExtended && format >= entry.FormatExtended {
 		m.adoptLetters()
 	}
+	beginsFormat5 := m.format < entry.Format5 && format >= entry.Format5
 	m.format = format
+	for i := 0; beginsFormat5 && i < len(m.topics); i++ {
+		t := m.topics[i]
+		t.mayHaveNulls = t.byKey != nil && t.hasRecords()
+		m.makeTombstones(t)
+	}
 	m.limits = limits
 	if m.hasSwitched {
 		return

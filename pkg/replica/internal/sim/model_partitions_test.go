@@ -75,6 +75,7 @@ func (m *simModel) update(first *simTopic, to record.TopicConfig) {
 	}
 	for _, t := range first.whole.partitions {
 		t.configure(to)
+		m.makeTombstones(t)
 		t.isFull = t.isFull && to.KeepUnfinished
 	}
 }

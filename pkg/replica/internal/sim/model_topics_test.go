@@ -96,6 +96,7 @@ func (m *simModel) append(t *simTopic, p *record.Part, now int64) {
 		}
 		m.log, t.records = append(m.log, location), append(t.records, simRecord{text: text, position: m.next, appended: now, due: p.Due, appendedBy: m.entry})
 		t.index(record.Offset(location.offset))
+		t.mayHaveNulls = t.mayHaveNulls || t.byKey != nil && isNullValue(text)
 		m.next++
 	}
 }

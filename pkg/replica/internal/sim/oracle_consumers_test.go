@@ -124,7 +124,8 @@ func (o *oracle) checkDelivery(n *simNode, client string, token record.Mark, rec
 	in := o.inputOf(token)
 	switch at, confirmed := o.consumed.confirmed[in]; {
 	case in.simConsumer == nil || int(in.offset) >= len(in.topic.records) ||
-		in.text() != string(rec) && (token.Queue || in.topic.records[in.offset].erasedBy == 0 || string(rec) != in.topic.records[in.offset].placeholder()),
+		in.text() != string(rec) && !in.topic.records[in.offset].isMadeTombstone(string(rec)) &&
+			(token.Queue || in.topic.records[in.offset].erasedBy == 0 || string(rec) != in.topic.records[in.offset].placeholder()),
 		token.Queue && record.IsTombstone(rec):
 		o.violateLocked("committed only", "%s delivers %q with %s", n.id, rec, token.Token())
 	case confirmed && at < since:

@@ -228,6 +228,7 @@ func (r *simReader) checkBatch(t *simTopic, b *record.Batch) {
 	}
 	for i, want := range t.records[b.First:b.Next()] {
 		isRight := got[i] == want.text && !want.erasedBy.isBy(r.since) || want.erasedBy != 0 && got[i] == want.placeholder()
+		isRight = isRight || want.isMadeTombstone(got[i])
 		if !isRight || want.position != b.Position+record.Position(i) || want.appended != b.Timestamp {
 			r.fail("committed only", "%q comes at position %d, time %d, after entry %d; want %+v", got[i], int(b.Position)+i, b.Timestamp, r.since, want)
 		}

@@ -77,6 +77,9 @@ func (r *simReader) checkNewestOfAll(key string, page *catalog.KeyPage, i int) {
 	if len(holders) > 1 {
 		r.counts.SharedKeyReads++
 	}
+	if r.mayPrecedeTombstones() {
+		return
+	}
 	want := w.newestOf(key, page.Topic.Position)
 	isAbsent := want == nil || want.isTombstone || want.hiddenBy.isBy(r.since)
 	switch {
