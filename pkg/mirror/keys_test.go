@@ -83,7 +83,7 @@ func TestACopyHasTheKeysOfItsSourceThroughFailoverAndBack(t *testing.T) {
 func TestNoCopyAndNoCopiedCursorMissesATombstone(t *testing.T) {
 	ctx, a, b := twoSites(t)
 	c := newSite(t)
-	a.setKeys("k", client.KeysNewest)
+	a.setKeys("k", client.KeysHistory) // with newest, the last record would stay
 	a.put("k", "x y z")
 	must(a.Topic("k").Cursor("early").Rewind(ctx, 1))
 	mirrorOnce(a, b)

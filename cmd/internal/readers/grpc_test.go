@@ -238,7 +238,7 @@ func readWorkQueue(c *client.Client, q *query) (cell, error) {
 func readNewQueue(c *client.Client, q *query) (cell, error) {
 	queue := c.Topic(q.topicName).Queue(rand.Text())
 	_, err := queue.Ensure(q.ctx, longLeases())
-	if status.Code(err) == codes.FailedPrecondition && q.keys == client.KeysNewest {
+	if status.Code(err) == codes.FailedPrecondition && !q.allowsQueues() {
 		return gotRefused, nil
 	}
 	if err != nil {

@@ -57,6 +57,8 @@ func (q *query) ofSubject(r *logv1.Record) (cell, error) {
 		return gotPlaceholder, nil
 	case isPlaceholder && string(r.GetKey()) == subjectKey:
 		return gotKeyPlaceholder, nil
+	case q.isNull && r.GetNullValue() && !r.GetTombstone():
+		return gotNull, nil
 	case !q.isIntact(r):
 		return "", fmt.Errorf("got a record that nobody has written: %v", r)
 	case r.GetTombstone():

@@ -36,6 +36,9 @@ type state struct {
 	successor   successor // what follows the subject
 	isPinned    bool      // retention passes the subject, but its job keeps it
 
+	// isNull makes the tombstone begin as a null value, which change must turn into one.
+	isNull bool
+
 	// change brings the state about, once the records are in their place and packs can no longer change. It may be nil.
 	change func(*site, *subject)
 }
@@ -61,6 +64,7 @@ var states = []state{
 	{name: "erased, then keys", change: eraseAndAddKeys},
 	{name: "replaced", keys: client.KeysNewest, successor: replacesKey},
 	{name: "replaced, compacted", keys: client.KeysNewest, successor: replacesKey, change: compact},
+	{name: "null, then newest", keys: client.KeysHistory, isTombstone: true, isNull: true, change: keepOnlyNewest},
 	{name: "deleted", keys: client.KeysHistory, successor: deletesKey},
 	{name: "deleted, compacted", keys: client.KeysHistory, successor: deletesKey, change: compact},
 	{name: "tombstone", keys: client.KeysHistory, isTombstone: true},
@@ -81,6 +85,14 @@ func eraseAndAddKeys(s *site, sub *subject) {
 	erase(s, sub)
 	s.set(sub, client.TopicSettings{Keys: new(client.KeysHistory), CompactionLag: new(compactionLag)})
 }
+
+// keepOnlyNewest makes a tombstone of a null value, which the files and the index still have as a value.
+func keepOnlyNewest(s *site, sub *subject) {
+	s.set(sub, client.TopicSettings{Keys: new(client.KeysNewest)})
+}
+
+// allowsQueues is false if the topic has keys = newest, now or later.
+func (st *state) allowsQueues() bool { return st.keys != client.KeysNewest && !st.isNull }
 
 // compact asks for a compaction, which can run only with the purge.
 func compact(s *site, sub *subject) {
@@ -162,7 +174,7 @@ func (s *site) create(sub *subject) {
 	require.NoError(s.t, err)
 	sub.appended = time.Unix(0, stored.GetAppendTime())
 
-	if sub.keys != client.KeysNewest { // such a topic can have no queues
+	if sub.allowsQueues() {
 		s.startWork(sub)
 	}
 }
@@ -194,6 +206,10 @@ func (s *site) appendRecords(sub *subject, offsets ...uint64) {
 	var parts []*logv1.KeyRecords
 	for _, offset := range offsets {
 		r := sub.written(offset)
+		if r.GetTombstone() && sub.isNull {
+			r.Tombstone = false
+			r.NullValue = true
+		}
 		switch last := len(parts) - 1; {
 		case r.GetTombstone():
 			parts = append(parts, &logv1.KeyRecords{Topic: sub.partitionName(), Key: r.GetKey(), Delete: true, Timestamp: r.GetTimestamp()})

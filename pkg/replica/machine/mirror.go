@@ -191,6 +191,7 @@ func (m *Machine) changeLink(old Link, link int, c *entry.MirrorChange, result *
 				t.AppendOnlyFrom = min(t.AppendOnlyFrom, t.Next) // this cluster names the writers of its own records
 				m.endFill(t)
 				s.promoteKeys(t, result)
+				m.catchUpNulls(t)
 			}
 		}
 	}
@@ -353,6 +354,7 @@ func (s *topics) promoteKeys(t *Topic, result *Result) {
 	k := &t.Keys
 	k.Clean = min(k.Clean, t.Next)
 	k.Horizon = min(k.Horizon, t.Next)
+	k.MinHorizon = min(k.MinHorizon, t.Next+1)
 	k.Partition.DoubtfulBefore = min(k.Partition.DoubtfulBefore, t.Next)
 	k.Partition.copyIndex = 0 // the next source has other indexes
 	for _, c := range slices.Collect(s.consumersOf(t.Name)) {
