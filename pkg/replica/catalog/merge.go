@@ -168,6 +168,29 @@ func (m *merge) takeFinal() (pooledBatch, bool) {
 	return b, true
 }
 
+// nextLarge returns the rank of the next record of p, if the indexes show that it is above 1 MiB.
+func (m *merge) nextLarge(p *mergedPartition) (_ rank, ok bool) {
+	if !p.isLocated || p.LargestPart == 0 {
+		return 0, false
+	}
+	offset := p.offset
+	if m.isBackward {
+		offset--
+	}
+	position, ok := m.c.positionIfLarge(&p.Topic, offset)
+	begin, _ := m.span(&record.Batch{Position: position, Count: 1})
+	return begin, ok
+}
+
+// endsPageAt reports whether the page ends before the next step of p, which has the lowest head. A large record travels
+// alone. So the step would read megabytes only to drop them, if either the page has such a record or p is about to meet one.
+func (m *merge) endsPageAt(p *mergedPartition, isLargeNext bool) bool {
+	first, ok := m.pool.Min()
+	hasFinal := ok && first.rank <= p.head
+	// The page's bookmark needs the offsets of all partitions.
+	return hasFinal && p.isLocated && (isLargeNext || record.IsLarge(len(first.Records)))
+}
+
 // shrinkPool drops the last batches until the pool fits a limit, or has only one. It returns the rank of the last batch that
 // it has dropped, or noRank.
 func (m *merge) shrinkPool(maxBytes int) rank {
@@ -352,6 +375,16 @@ func (m *merge) readWindow(p *mergedPartition, from record.Offset, stepBytes int
 		}
 	}
 	return window, size, nil
+}
+
+// positionIfLarge returns the position of the record at an offset of t, if the indexes show that it is above 1 MiB.
+func (c *Catalog) positionIfLarge(t *Topic, offset record.Offset) (_ record.Position, ok bool) {
+	v := c.View()
+	if k := c.Packs.ChunkAt(v.Runs.Between(t.Floor, t.PositionAfter), t.ID, offset); k != nil {
+		return k.Position, k.IsLarge()
+	}
+	a, err := c.log.FindInChain(t.chain(v), uint64(offset))
+	return record.Position(a.FirstOffset), err == nil && record.IsLarge(int(a.Len)) // the read reports an error
 }
 
 // earliestPosition returns a position at or before the first record of t from an offset on. That record is known not to lie

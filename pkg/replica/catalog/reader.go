@@ -343,6 +343,14 @@ func (r *Reader) fill(maxBytes int) error {
 	}()
 	for m.frontier() < bound && len(pending) < parallelReads {
 		p, _ := m.waiting.Min()
+		large, isLargeNext := m.nextLarge(p)
+		if isLargeNext && large > p.head { // it is not yet the turn of that record
+			m.move(p, p.offset, large)
+			continue
+		}
+		if m.endsPageAt(p, isLargeNext) {
+			break
+		}
 		var err error
 		if p.isLocated {
 			err = m.step(p, stepBytes, bound)

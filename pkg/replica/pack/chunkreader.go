@@ -41,7 +41,8 @@ func (r *chunkReader) close() {
 
 // read returns the batches of a chunk, for a read that may take maxBytes more. The list is valid until the next call.
 func (r *chunkReader) read(k *Chunk, maxBytes int) ([]Batch, error) {
-	if r.buffer == nil || !k.fitsIn(maxFrameBytes) {
+	// A large record gets new memory, since r.buf and the caller's buffer return to pools.
+	if r.buffer == nil || k.IsLarge() || !k.fitsIn(maxFrameBytes) {
 		return r.s.cachedChunk(r.run, k)
 	}
 	// From its second read on, a chunk is shared, so that a crowd of readers does not decompress it once each.
@@ -69,7 +70,7 @@ func (r *chunkReader) bytesAfter(first *Chunk, maxBytes int) (bytes int) {
 		return 0
 	}
 	for k, err := range r.s.walk(r.run, bound{topic: first.Topic, offset: first.Next}, nil) {
-		if err != nil || k.Topic != first.Topic || !k.fitsIn(left) {
+		if err != nil || k.Topic != first.Topic || k.IsLarge() || !k.fitsIn(left) {
 			break
 		}
 		bytes += int(k.Raw)

@@ -83,17 +83,26 @@ func (f *flusher) collect(b *Batch) {
 	if p == nil {
 		p = new(pendingTopic)
 		f.topics[b.Topic] = p
+		f.memory += p.memory()
 		f.hasKeys = f.hasKeys || isIndexed(&f.rule)
-	} else {
-		f.memory -= p.memory()
 	}
+	if b.isLarge() {
+		if p.Count > 0 {
+			f.noteSealed(p.seal(f.full))
+		}
+		f.noteSealed(sealAlone(b, f.full))
+		return
+	}
+	f.memory -= p.memory()
 	p.add(b)
 	f.memory += p.memory()
 	if p.size() >= chunkLimit(f.rule) {
-		raw := p.seal(f.full)
-		f.inFlight += maxStored(raw) + 2*rowBytes
+		f.noteSealed(p.seal(f.full))
 	}
 }
+
+// noteSealed counts a chunk of raw bytes that has gone into f.full.
+func (f *flusher) noteSealed(raw int64) { f.inFlight += maxStored(raw) + 2*rowBytes }
 
 // keep stores a full chunk until its topic is written.
 func (f *flusher) keep(k *outputChunk) {

@@ -192,6 +192,11 @@ func (m *merger) repack(k *inputChunk) {
 	for i := range k.batches {
 		m.retained.each(&k.batches[i], &k.rule, func(b *Batch) {
 			m.hashed.addBatch(b, &k.rule)
+			if b.isLarge() {
+				m.endChunk()
+				sealAlone(b, m.outputs)
+				return
+			}
 			m.draft.add(b)
 			if m.draft.size() >= limit {
 				m.endChunk()

@@ -1,6 +1,10 @@
 package pack
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/logd-io/logd/pkg/record"
+)
 
 const (
 	// groupBytes is the size of a group, and about a millisecond of work. A smaller group would not be worth a
@@ -12,6 +16,9 @@ const (
 	maxCores = 8
 	// spareGroups keep the cores busy while the task's goroutine waits for the oldest group, or for the disk.
 	spareGroups = 2
+	// heavyBytes is more than the weight of any group without a large record. The task's own goroutine works on a heavier
+	// group, and drops its memory. Otherwise ten groups could each keep twice 8 MiB.
+	heavyBytes = record.MaxProduceBatch + 2*groupBytes
 )
 
 // group is some consecutive items, and the memory to which they refer.
@@ -57,7 +64,7 @@ func (p *pipeline[T]) add(item T, bytes int64) {
 	if p.cores != nil {
 		cores = min(p.cores(), maxCores)
 	}
-	if cores == 1 {
+	if cores == 1 || g.weight > heavyBytes {
 		p.drain()
 		return
 	}
@@ -96,6 +103,10 @@ func (p *pipeline[T]) finishUntil(busy int) {
 func (p *pipeline[T]) finishGroup(g *group[T]) {
 	for i := range g.items {
 		p.finish(&g.items[i])
+	}
+	if g.weight > heavyBytes {
+		*g = group[T]{}
+		return
 	}
 	*g = group[T]{items: g.items[:0], in: g.in[:0], out: g.out[:0], batches: g.batches[:0]}
 }

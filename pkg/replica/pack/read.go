@@ -13,7 +13,11 @@ import (
 // The reads in this file apply no rule: they also return deleted and erased records that a pack still has. Their
 // results are immutable. Their errors are ErrMissing and *commitlog.CorruptError.
 
+// cachedChunk reads a chunk through the cache. A large record bypasses it, since it would push all other chunks out.
 func (s *Store) cachedChunk(run *manifest.Run, k *Chunk) ([]Batch, error) {
+	if k.IsLarge() {
+		return s.readChunk(new(buffers), run, k)
+	}
 	return s.chunks.get(run.Packs[k.Pack], k.Frame, func() ([]Batch, error) { return s.readChunk(new(buffers), run, k) })
 }
 
@@ -123,13 +127,18 @@ func (s *Store) readRun(run *manifest.Run, topic uint64, offset record.Offset, m
 	return out, nil
 }
 
-// Find returns a topic's first batch that ends after a position and was appended at or after a time, or nil.
+// Find returns a topic's first batch that ends after a position and was appended at or after a time, or nil. It does not
+// read a large record, so the batch of one has only its offset, its position, its time and BytesBefore.
 func (s *Store) Find(runs manifest.Runs, topic uint64, position record.Position, since int64) (*Batch, error) {
 	isOld := func(k *Chunk) bool { return k.Newest < since }
 	for i := range runs {
 		for k, err := range s.Chunks(&runs[i], topic, position, isOld) {
 			var batches []Batch
-			if err == nil && !isOld(k) {
+			switch {
+			case err != nil || isOld(k):
+			case k.IsLarge():
+				return k.outline(), nil
+			default:
 				batches, err = s.cachedChunk(&runs[i], k)
 			}
 			if err != nil {

@@ -29,8 +29,8 @@ const (
 	// After a request has failed slowly, as by a timeout, reads that need the bucket fail at once for outageMemory, or
 	// until a request succeeds.
 	outageMemory = 30 * time.Second
-	// pickUpTime is how long a range that has arrived stays in the cache at least, unless it is read sooner. With many
-	// readers, each would otherwise push out the others' ranges before they are read.
+	// pickUpTime is how long the ranges of a read stay in the cache at least once all have arrived, unless they are read
+	// sooner. With many readers, each would otherwise push out the others' ranges before they are read.
 	pickUpTime = 250 * time.Millisecond
 )
 
@@ -61,6 +61,7 @@ type cachedRange struct {
 	endedAt  time.Time
 	isUnread bool // guarded by ranges.mu
 	mayGo    bool // see pickUpTime; guarded by ranges.mu
+	keepers  int  // the calls of keep whose time has not passed; guarded by ranges.mu
 }
 
 func newRanges(store bucket.Store, cacheBytes int64) *ranges {
@@ -135,6 +136,9 @@ func (r *ranges) request(f manifest.File, from, to int64) (parts []*cachedRange,
 		}
 		r.markRead(parts[i])
 	}
+	if missing > 0 {
+		r.keep(parts...)
+	}
 	for _, c := range parts {
 		if !wait.IsClosed(c.done) {
 			return nil, r.pending(c.done)
@@ -188,7 +192,9 @@ func (r *ranges) readAhead(files []manifest.File, from, to int64) {
 			if !r.shrinkTo(r.slots-1, nil) {
 				return
 			}
-			r.start(f, at).isUnread = true
+			c := r.start(f, at)
+			r.keep(c)
+			c.isUnread = true
 			r.unread++
 		}
 		at = 0
@@ -220,7 +226,7 @@ func (r *ranges) shrinkTo(n int, spared []*cachedRange) bool {
 	return r.cached.Len() <= n
 }
 
-// start requests a range. mu is held.
+// start requests a range, which the caller passes to keep. mu is held.
 func (r *ranges) start(f manifest.File, at int64) *cachedRange {
 	c := &cachedRange{done: make(chan struct{})}
 	r.cached.Add(frameID{f.Number, at}, c)
@@ -228,14 +234,31 @@ func (r *ranges) start(f manifest.File, at int64) *cachedRange {
 	if r.inFlight == 1 {
 		r.silentSince = time.Now()
 	}
+	r.wg.Go(func() { r.fetch(c, f, at) })
+	return c
+}
+
+// keep protects ranges from eviction until pickUpTime after the last of them has arrived. A large record spans nine. If
+// each had its own time, other readers could take the early ones while the last is in flight, again and again. mu is held.
+func (r *ranges) keep(parts ...*cachedRange) {
+	for _, c := range parts {
+		c.mayGo = false
+		c.keepers++
+	}
 	r.wg.Go(func() {
-		r.fetch(c, f, at)
+		for _, c := range parts {
+			<-c.done
+		}
 		_ = wait.Sleep(r.ctx, pickUpTime) // close ends it early
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		r.release(c)
+		for _, c := range parts {
+			c.keepers--
+			if c.keepers == 0 {
+				r.release(c)
+			}
+		}
 	})
-	return c
 }
 
 func (r *ranges) fetch(c *cachedRange, f manifest.File, at int64) {

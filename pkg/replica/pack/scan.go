@@ -14,7 +14,7 @@ const scanBytes = 32 << 20
 
 // Scanner reads a run in the order of positions. A run is sorted by topic, so it merges the topics, and keeps some
 // decoded batches of each. If a topic's chunk exceeds that topic's share of scanBytes, the Scanner keeps a part, and
-// decodes the chunk again for the rest. One goroutine uses a Scanner.
+// decodes the chunk again for the rest. It reads a large record only once that is the next batch. One goroutine uses a Scanner.
 type Scanner struct {
 	s      *Store
 	run    *manifest.Run
@@ -101,6 +101,11 @@ func (sc *Scanner) load(t *scannedTopic) error {
 	}
 	if len(sc.topics) > maxAhead {
 		sc.s.borrow(sc.run.Packs[k.Pack])
+	}
+	if k.IsLarge() { // the Scanner's own buffers would keep their size
+		t.batches, err = sc.s.readChunk(new(buffers), sc.run, k)
+		t.after = k.End
+		return err
 	}
 	all, err := sc.s.readChunk(&sc.buf, sc.run, k)
 	if err != nil {
