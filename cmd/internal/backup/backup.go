@@ -198,6 +198,7 @@ func exportTopic(t *nodev1.BackupTopic) export.Topic {
 		Clean: record.Offset(t.GetClean()), Horizon: record.Offset(t.GetHorizon()), AppendOnlyFrom: record.Offset(t.GetAppendOnlyFrom()),
 		DoubtfulBefore: record.Offset(t.GetDoubtfulBefore()),
 		KafkaSettings:  record.KafkaSettings(t.GetKafkaSettings()),
+		LargestPart:    t.GetLargestPart(),
 	}
 }
 

@@ -181,6 +181,14 @@ func RowExtension(name string, c record.TopicConfig, settings record.KafkaSettin
 	return (&TopicChange{Name: name, Config: c, KafkaSettings: settings}).Extension()
 }
 
+// SizeExtension returns the feature that a partition with that machine.Topic.LargestPart needs, or "".
+func SizeExtension(largestPart uint32) Extension {
+	if largestPart == 0 {
+		return ""
+	}
+	return LargeExtension
+}
+
 // topicExtension returns a feature of the patterns or bindings that needs format 4 or 5, and the topic that uses it.
 func (c *MirrorChange) topicExtension() (_ Extension, topic string) {
 	var found finding
@@ -261,6 +269,14 @@ type CopiedBatch struct {
 // IsHole reports whether the batch only takes up offsets.
 func (b *CopiedBatch) IsHole() bool { return len(b.Records) == 0 && b.Count > 0 && b.Done == nil }
 
+// checkSize lets only a single record exceed MaxBatchBytes. The source has accepted it, so max.message.bytes does not apply.
+func (b *CopiedBatch) checkSize() error {
+	if b.Count == 1 && len(b.Records) <= record.MaxLargePart {
+		return nil
+	}
+	return CheckBatchBytes(len(b.Records))
+}
+
 // Copy returns the data entry that appends batches from another cluster to the copies of their topics, or a
 // *record.InvalidError. source is that cluster's uuid.
 func Copy(source string, batches []CopiedBatch) ([]byte, error) {
@@ -270,7 +286,7 @@ func Copy(source string, batches []CopiedBatch) ([]byte, error) {
 	size := 1 + binary.MaxVarintLen32
 	for i := range batches {
 		b := &batches[i]
-		if err := errors.Join(record.CheckTopic(b.Topic), CheckBatchBytes(len(b.Records))); err != nil {
+		if err := errors.Join(record.CheckTopic(b.Topic), b.checkSize()); err != nil {
 			return nil, err
 		}
 		// The state machine trusts the count. A wrong one would shift every later offset of the copy.

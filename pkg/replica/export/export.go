@@ -62,6 +62,8 @@ import (
 //
 // Version 4 has the layout of version 3. Its number tells an older program that a message has a field of format 4.
 // Pages of settled letters, which cover no offsets, precede the other pages of their queue.
+//
+// Version 5 has the same layout again. In a topic with a LargestPart, a batch of one record may exceed 1 MiB up to that size.
 const (
 	magic         = "LOGDEXP1"
 	version       = 1
@@ -84,7 +86,8 @@ const (
 const (
 	VersionJobs     = 3 // the first with the jobs of format 3
 	VersionExtended = 4 // the first with the settings of format 4
-	MaxVersion      = VersionExtended
+	VersionLarge    = 5 // the first with the large records of format 5
+	MaxVersion      = VersionLarge
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -110,11 +113,11 @@ type Header struct {
 
 // version returns the lowest version that holds h, so that older programs read as many files as possible.
 func (h Header) version() uint32 {
-	switch {
+	switch x := h.extension(); {
 	case len(h.Topics) == 0:
 		return version
-	case h.needsExtension():
-		return VersionExtended
+	case x != "":
+		return VersionOf(x)
 	case slices.ContainsFunc(h.Topics, needsRow), slices.ContainsFunc(h.Consumers, func(c Consumer) bool { return c.Pages != nil || c.Clean != 0 }):
 		return VersionJobs
 	}
@@ -122,17 +125,21 @@ func (h Header) version() uint32 {
 }
 
 // Format returns the oldest served format that can store the contents of the export.
-func (h Header) Format() int {
-	if h.needsExtension() {
-		return entry.FormatExtended
+func (h Header) Format() int { return h.extension().Format() }
+
+// extension returns a feature of the export that needs the highest format.
+func (h Header) extension() (x entry.Extension) {
+	for i := range h.Topics {
+		x = entry.Newest(x, h.Topics[i].extension())
 	}
-	return entry.FormatTables
+	for i := range h.Consumers {
+		x = entry.Newest(x, h.Consumers[i].Extension())
+	}
+	return x
 }
 
-func (h Header) needsExtension() bool {
-	return slices.ContainsFunc(h.Topics, func(t Topic) bool { return entry.RowExtension(t.Name, t.Config, t.KafkaSettings) != "" }) ||
-		slices.ContainsFunc(h.Consumers, func(c Consumer) bool { return c.Extension() != "" })
-}
+// VersionOf returns the lowest version that can have an extension. From 3 on, versions have the numbers of the formats.
+func VersionOf(x entry.Extension) uint32 { return uint32(x.Format()) }
 
 // Batch is a batch of an export.
 type Batch struct {
@@ -237,8 +244,9 @@ func (x *Writer) Batch(e *Batch) error {
 			return err
 		}
 		return x.Batch(&rest)
-	case len(e.Records) > entry.MaxBatchBytes:
-		return fmt.Errorf("write export: a batch of %d bytes exceeds the limit of %d", len(e.Records), entry.MaxBatchBytes)
+	}
+	if err := x.remaining[number].checkSize(len(e.Records), e.Count); err != nil {
+		return fmt.Errorf("write export: %w", err)
 	}
 	if err := x.remaining[number].checkRecords(e); err != nil {
 		return fmt.Errorf("write export: records from offset %d on: %w", e.FirstOffset, err)
@@ -423,17 +431,18 @@ func (x *Reader) Next() (*Batch, error) {
 		Timestamp: int64(binary.LittleEndian.Uint64(b[13:])),
 	}
 	n := binary.LittleEndian.Uint32(b[21:])
-	switch {
-	case !hasValidChecksum(b):
+	if !hasValidChecksum(b) {
 		return nil, x.errorf("batch header checksum mismatch")
-	case n > entry.MaxBatchBytes:
-		return nil, x.errorf("a batch of %d bytes exceeds the limit of %d", n, entry.MaxBatchBytes)
 	}
 	var number uint32
 	if x.hasTopics {
 		number = binary.LittleEndian.Uint32(b[25:])
 	}
 	if err := x.add(number, e, n == 0); err != nil {
+		return nil, x.errorf("%v", err)
+	}
+	// This precedes the allocation for the records.
+	if err := x.remaining[number].checkSize(int(n), e.Count); err != nil {
 		return nil, x.errorf("%v", err)
 	}
 	e.Topic = x.remaining[number].Name

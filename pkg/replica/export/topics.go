@@ -24,6 +24,24 @@ type Topic struct {
 	AppendOnlyFrom record.Offset // as in machine.Topic
 	KafkaSettings  record.KafkaSettings
 	DoubtfulBefore record.Offset // as in machine.PartitionKeys
+	LargestPart    uint32        // no batch of the export is larger; 0: none exceeds 1 MiB
+}
+
+// extension returns a feature of t that needs format 4 or 5.
+func (t *Topic) extension() entry.Extension {
+	return entry.Newest(entry.RowExtension(t.Name, t.Config, t.KafkaSettings), entry.SizeExtension(t.LargestPart))
+}
+
+// checkSize returns an error unless t can have a batch of count records with that many bytes.
+func (t *Topic) checkSize(size int, count uint32) error {
+	limit := entry.MaxBatchBytes
+	if count == 1 {
+		limit = max(limit, int(t.LargestPart))
+	}
+	if size < 0 || size > limit { // an int of 32 bits can overflow
+		return fmt.Errorf("a batch of %d bytes exceeds the limit of %d", size, limit)
+	}
+	return nil
 }
 
 // checkRecords returns an error unless an import can append e to t.
@@ -67,6 +85,9 @@ func Narrow(topics []Topic, from, to record.Offset) error {
 	t.First = first
 	t.Next = next
 	t.Floor = min(t.Floor, next)
+	if first == next {
+		t.LargestPart = 0
+	}
 	return nil
 }
 
@@ -82,7 +103,7 @@ func NewHeader(cluster string, topics []Topic, consumers ...Consumer) Header {
 }
 
 func (t *Topic) fitsVersion1() bool {
-	return t.Name == record.DefaultTopic && t.Config.NonZero() == 0 && t.Floor == 0 && t.KafkaSettings == ""
+	return t.Name == record.DefaultTopic && t.Config.NonZero() == 0 && t.Floor == 0 && t.extension() == ""
 }
 
 // Contents returns the topics of an export of any version. The argument is the next offset from the export's end
@@ -127,6 +148,7 @@ func (t *Topic) fields(c *row.Codec) {
 	row.Int(c, 9, &t.AppendOnlyFrom)
 	c.String(10, (*string)(&t.KafkaSettings))
 	row.Int(c, 11, &t.DoubtfulBefore)
+	row.Int(c, 12, &t.LargestPart)
 }
 
 func appendTopic(b []byte, t Topic, v uint32) []byte {
@@ -192,6 +214,8 @@ func newTally(h Header) (tally, error) {
 			return c, fmt.Errorf("topic %q has the offsets [%d, %d) and the %v", t.Name, t.First, t.Next, t.Config)
 		case t.Clean > 0 && t.Config.Keys == record.NoKeys:
 			return c, fmt.Errorf("topic %q has a clean offset, but no keys", t.Name)
+		case t.LargestPart > record.MaxLargePart:
+			return c, fmt.Errorf("topic %q has batches of up to %d bytes, the limit is %d", t.Name, t.LargestPart, record.MaxLargePart)
 		}
 		c.remaining = append(c.remaining, newPendingTopic(t, h.Consumers))
 		prevName = t.Name

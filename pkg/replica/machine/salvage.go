@@ -180,6 +180,9 @@ func (s *Salvage) append(a *commitlog.Applied, p *record.Part) (*Topic, error) {
 	if !m.HasTopics() {
 		s.Upgrade()
 	}
+	if record.IsLarge(int(a.Len)) {
+		s.needExtension(entry.LargeExtension, "")
+	}
 	t := s.topicWithID(a.Link.Topic)
 	if a.Link.Offset < uint64(t.Next) {
 		return nil, fmt.Errorf("the offset index has offset %d of topic %q, where %d must come next", a.Link.Offset, t.Name, t.Next)
@@ -193,6 +196,9 @@ func (s *Salvage) append(a *commitlog.Applied, p *record.Part) (*Topic, error) {
 	m.noteKeys(t, p)
 	m.topics.link(t, new(*a), p.Records)
 	t.Bytes = a.Link.Bytes + uint64(a.Len)
+	if record.IsLarge(int(a.Len)) { // p lacks a record that is corrupt in the log, but a pack may still have it
+		t.LargestPart = max(t.LargestPart, a.Len)
+	}
 	m.Next += record.Position(a.Count)
 	m.Bytes += uint64(a.Len)
 	return t, nil

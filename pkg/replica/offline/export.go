@@ -107,6 +107,9 @@ func (x *exporter) plan(scope export.Scope, from, to record.Offset) error {
 			saved.First = min(t.Pins.From, t.Next)
 			saved.Floor = min(t.Pins.To, t.Next)
 		}
+		if saved.First < saved.Next { // otherwise older programs can read the export
+			saved.LargestPart = t.LargestPart
+		}
 		x.Topics = append(x.Topics, saved)
 		x.Consumers = append(x.Consumers, t.Consumers...)
 	}

@@ -158,6 +158,11 @@ func (s *Service) snapshot(ctx context.Context, req *nodev1.PlanBackupRequest, c
 		}
 		snap.rows = append(snap.rows, row)
 		if row.GetFirst() < row.GetNext() {
+			// The size is of the same moment as the topic's end. So a large record that arrives later is not in the plan.
+			row.LargestPart = t.LargestPart
+			if err := checkExtension(entry.SizeExtension(t.LargestPart), t.Name, req.GetExportVersion()); err != nil {
+				return snap, err
+			}
 			snap.begin = min(snap.begin, begin)
 			snap.names[t.ID] = t.Name
 		}
@@ -177,9 +182,9 @@ func checkVersion(t *catalog.Topic, req *nodev1.PlanBackupRequest) error {
 	return nil
 }
 
-// checkExtension refuses a released program that cannot save a setting of format 4.
+// checkExtension refuses a released program that cannot save a feature of format 4 or 5.
 func checkExtension(x entry.Extension, topic string, version uint32) error {
-	if x == "" || version >= export.VersionExtended {
+	if x == "" || version >= export.VersionOf(x) {
 		return nil
 	}
 	return apierr.Failed{Why: fmt.Sprintf("this version of logd backup cannot save topic %q, which uses %s: use a logd of the nodes' version", topic, x)}

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/logd-io/logd/internal/limits/membudget"
+	"github.com/logd-io/logd/internal/rpc/largerecord"
 	"github.com/logd-io/logd/internal/rpc/pages"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -31,6 +33,8 @@ const (
 	backupBatches = 8192
 	// messageMemory covers the records of a message and their encoded copy. Its last batch can have 1 MiB.
 	messageMemory = 2 * (backupReadBytes + 1<<20)
+	// largeCopies is how often a large record is in a scan's memory at most: compressed, decompressed, and encoded.
+	largeCopies = 3
 	// In packs, a scanner keeps up to a chunk of each topic.
 	chunkMemory, maxScanMemory = 1 << 20, 32 << 20
 	// A stream that skips other records looks at the clock every skipPositions, and reports its position after skipTime.
@@ -113,6 +117,8 @@ type backupStream struct {
 	reservedAt             time.Time
 	missing                map[uint64]*nodev1.BackupTopic // by id, the topics with records still to send; First advances
 	only                   catalog.Topic                  // the plan's only topic, for as long as it can be read by offset; otherwise zero
+	largestPlanned         int                            // the highest LargestPart in the plan
+	largestStored          int                            // the largest part that a read may meet, also beyond the plan's end
 }
 
 // add adds a page of the plan. It checks that each topic id matches its name, since permissions are checked by name but
@@ -143,6 +149,8 @@ func (b *backupStream) add(page *nodev1.FetchBackupRequest) error {
 			Name: want.GetName(), First: want.GetFirst(), Next: want.GetNext(), Floor: want.GetFloor(),
 			Keys: want.GetKeys(), Horizon: want.GetHorizon(), Through: want.GetThrough(),
 		}
+		b.largestPlanned = max(b.largestPlanned, int(min(want.GetLargestPart(), record.MaxLargePart)))
+		b.largestStored = max(b.largestStored, b.largestPlanned, int(t.LargestPart))
 		b.only = t
 		if len(b.missing) > 1 || want.GetFirst() < want.GetFloor() {
 			b.only = catalog.Topic{}
@@ -169,7 +177,7 @@ func (b *backupStream) send(ctx context.Context, snd *call.Sender) (err error) {
 	default:
 		err = b.readAll(ctx, resp)
 	}
-	if err != nil {
+	if err := cmp.Or(err, b.checkSizes(resp)); err != nil {
 		return err
 	}
 	// An empty message serves only to end the stream, or to show a scanner's progress.
@@ -181,10 +189,24 @@ func (b *backupStream) send(ctx context.Context, snd *call.Sender) (err error) {
 	return snd.Send(resp)
 }
 
+// checkSizes refuses a large record that the plan does not announce. The caller's file could not have it.
+func (b *backupStream) checkSizes(resp *nodev1.FetchBackupResponse) error {
+	limit := max(b.largestPlanned, record.MaxProduceBatch)
+	for _, sent := range resp.GetBatches() {
+		if sent.GetCount() > 1 { // placeholders may take it above the limit, and the caller then splits it
+			continue
+		}
+		if err := largerecord.Check(limit, sent.GetTopic(), record.Offset(sent.GetFirstOffset()), len(sent.GetRecords())); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // readTopic reads a single topic without the log's other records. Only a scanner finds those below the topic's floor,
 // and those that were compacted after the plan.
 func (b *backupStream) readTopic(ctx context.Context, resp *nodev1.FetchBackupResponse, r *read.Buffer) error {
-	if err := r.Reserve(ctx, backupReadBytes); err != nil {
+	if err := r.Reserve(ctx, max(backupReadBytes, b.largestStored)); err != nil {
 		return err
 	}
 	t := b.only
@@ -210,7 +232,7 @@ func (b *backupStream) readAll(ctx context.Context, resp *nodev1.FetchBackupResp
 		// Release before waiting. Streams that kept their memory meanwhile could block each other permanently.
 		b.scanner = nil
 		b.memory.Release()
-		cost := messageMemory + chunkMemory*min(1+len(b.missing), maxScanMemory/chunkMemory)
+		cost := messageMemory + largeCopies*b.largestStored + chunkMemory*min(1+len(b.missing), maxScanMemory/chunkMemory)
 		if err := b.memory.Wait(ctx, cost); err != nil {
 			return err
 		}
