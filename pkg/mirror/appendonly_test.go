@@ -18,14 +18,14 @@ func TestAnOpenStreamCopiesNoUnprotectedRecordIntoAnAppendOnlyCopy(t *testing.T)
 		m := &stepper{from: a, Mirror: newMirror(a, b)}
 		require.NoError(t, m.survey())
 		a.produce("audit", 1)
-		require.NoError(t, m.session.write(ctx, must(m.stream.Recv()), nil))
+		require.NoError(t, m.session.write(ctx, must(m.stream.Recv()), inbox{}))
 		a.setAppendOnly("audit", false)
 		a.produce("audit", 1)
 		a.setAppendOnly("audit", isSetAgain)
-		require.ErrorIs(t, m.session.write(ctx, must(m.stream.Recv()), nil), errReplan)
+		require.ErrorIs(t, m.session.write(ctx, must(m.stream.Recv()), inbox{}), errReplan)
 
 		late := must(m.session.openStream(ctx)) // it never sees the surveyed state
-		require.ErrorIs(t, m.session.write(ctx, must(late.Recv()), nil), errReplan)
+		require.ErrorIs(t, m.session.write(ctx, must(late.Recv()), inbox{}), errReplan)
 		m.crash()
 		mirrorOnce(a, b)
 		require.NoError(t, checkEqual(a, b, "audit"))

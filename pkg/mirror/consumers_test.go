@@ -91,7 +91,7 @@ func TestTheStreamDoesNotRestoreAnOldRetainAge(t *testing.T) {
 	require.NoError(t, s.write(ctx, &nodev1.ReadResponse{
 		Topics:  []*nodev1.MirrorTopic{{Name: "orders", Id: topic.GetId(), RetainNanos: int64(time.Second)}},
 		Batches: []*nodev1.MirrorBatch{{Topic: "orders", TopicId: topic.GetId(), Count: 1, Records: []byte{0}}},
-	}, nil))
+	}, inbox{}))
 	copied, err := b.Topic("orders").Describe(ctx)
 	require.NoError(t, err)
 	require.Equal(t, []uint64{1, 24 * 3600}, []uint64{copied.GetNext(), copied.GetRetainSeconds()})

@@ -25,8 +25,9 @@ func (c *comparison) stopInexpressible(p *pair) {
 	if stateOf(c.link) == entry.Promote || !mayBeBound && !p.isFlowing() {
 		return
 	}
-	if x := entry.RowExtension(p.name, apiconf.FromNode(p.source), ""); x != "" && !c.storesExtensions() {
-		p.stop(Refused, "%s needs format 4: %s", x, upgradeAdvice)
+	x := entry.Newest(entry.RowExtension(p.name, apiconf.FromNode(p.source), ""), entry.SizeExtension(p.source.GetLargestPart()))
+	if x != "" && int(c.target.GetFormat()) < x.Format() {
+		p.stop(Refused, "%s needs format %d: %s", x, x.Format(), upgradeAdvice)
 	} else if setting := settingOfFormat3(p.source); setting != "" && !c.hasJobs() {
 		p.stop(Refused, "%s needs format 3: %s", setting, upgradeAdvice)
 	}

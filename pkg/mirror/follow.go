@@ -16,11 +16,11 @@ import (
 )
 
 const (
-	// readAhead is how many messages from the source are buffered while the target commits. A message has 256 KiB, plus
-	// the rest of an atomic batch.
-	readAhead = 16
 	// copyBytes is the size at which the mirror stops adding messages to a Copy request.
 	copyBytes = 768 << 10
+	// bytesPerTimeout is how many bytes of a Copy request earn it another callTimeout. Otherwise a large record would never
+	// cross a link that is fast enough for all others.
+	bytesPerTimeout = 2 << 20
 	// catchUpPeriod is the time between surveys while a promotion waits.
 	catchUpPeriod = 20 * time.Millisecond
 )
@@ -110,18 +110,18 @@ func (s *session) follow(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	messages := make(chan *nodev1.ReadResponse, readAhead)
-	var readErr error // valid once messages is closed
+	in := newInbox()
+	var readErr error // valid once in.messages is closed
 	reader.Go(func() {
-		defer close(messages)
-		readErr = receive(ctx, stream, messages)
+		defer close(in.messages)
+		readErr = in.fill(ctx, stream.Recv)
 	})
 	due := time.NewTimer(s.pause())
 	resume := time.NewTimer(0)
 	defer due.Stop()
 	defer resume.Stop()
 	for err == nil && (!s.isCatchUp || !s.hasCaughtUp) {
-		next := messages
+		next := in.messages
 		if d := time.Until(s.resume); d > 0 && s.rate > 0 {
 			// Pause only the records. Sleeping here would also delay the surveys, and so the status.
 			next = nil
@@ -140,7 +140,8 @@ func (s *session) follow(ctx context.Context) error {
 			if !ok {
 				return streamError(readErr)
 			}
-			err = s.write(ctx, first, messages)
+			in.release(first)
+			err = s.write(ctx, first, in)
 		}
 	}
 	return err
@@ -200,22 +201,8 @@ func (s *session) isStreamCurrent() bool {
 	return slices.Equal(s.read.GetPatterns(), s.current.link.GetPatterns()) && s.read.GetWithJobs() == s.current.hasJobs()
 }
 
-func receive(ctx context.Context, stream nodev1.Mirror_ReadClient, messages chan<- *nodev1.ReadResponse) error {
-	for {
-		resp, err := stream.Recv()
-		if err != nil {
-			return err
-		}
-		select {
-		case messages <- resp:
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
-	}
-}
-
 // write copies the records of resp, and of some already buffered messages, to the target.
-func (s *session) write(ctx context.Context, resp *nodev1.ReadResponse, more <-chan *nodev1.ReadResponse) error {
+func (s *session) write(ctx context.Context, resp *nodev1.ReadResponse, more inbox) error {
 	var batches []*nodev1.MirrorBatch
 	var bindings, late []entry.Binding
 	var size, bytes int
@@ -244,10 +231,11 @@ func (s *session) write(ctx context.Context, resp *nodev1.ReadResponse, more <-c
 		}
 		batches = append(batches, resp.GetBatches()...)
 		isAtRate := s.rate > 0 && config.Size(bytes) >= s.rate/10
-		if len(more) == 0 || size >= copyBytes || isAtRate {
+		if len(more.messages) == 0 || size >= copyBytes || isAtRate {
 			break
 		}
-		resp = <-more
+		resp = <-more.messages
+		more.release(resp)
 	}
 	if s.rate > 0 {
 		s.resume = time.Now().Add(time.Duration(bytes) * time.Second / time.Duration(s.rate))
@@ -281,7 +269,8 @@ func (s *session) copy(ctx context.Context, batches []*nodev1.MirrorBatch) error
 			put(&req.Cleans, b.GetTopicId(), clean)
 		}
 	}
-	err := s.target.call(ctx, callTimeout, func(ctx context.Context, leader nodev1.MirrorClient) error {
+	timeout := callTimeout * time.Duration(1+recordBytes(batches)/bytesPerTimeout)
+	err := s.target.call(ctx, timeout, func(ctx context.Context, leader nodev1.MirrorClient) error {
 		_, err := leader.Copy(ctx, req)
 		return err
 	})

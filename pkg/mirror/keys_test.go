@@ -124,7 +124,7 @@ func TestRecordsReadBeforeACompactionJoinNoLaterCopy(t *testing.T) {
 	a.put("k", "-x")
 	a.compact("k")
 	openSession(ctx, a, b)
-	require.ErrorContains(t, slow.write(ctx, stale, nil), "read them again")
+	require.ErrorContains(t, slow.write(ctx, stale, inbox{}), "read them again")
 }
 
 func TestACopyWithinACompactedRangeIsNeitherCompleteNorExact(t *testing.T) {

@@ -63,7 +63,7 @@ func (m *stepper) copy(n int) error {
 		resp, cut := m.unsent, min(n, len(m.unsent.GetBatches()))
 		m.unsent, n = &nodev1.ReadResponse{Batches: resp.Batches[cut:]}, n-cut
 		resp.Batches = resp.Batches[:cut]
-		if err := m.session.write(m.from.t.Context(), resp, nil); err != nil {
+		if err := m.session.write(m.from.t.Context(), resp, inbox{}); err != nil {
 			return err
 		}
 	}

@@ -31,7 +31,7 @@ func bufferRecords(ctx context.Context, a, b *site, n int) (flush func()) {
 		require.NoError(a.t, err)
 		all.Batches = append(all.Batches, resp.GetBatches()...)
 	}
-	return func() { require.NoError(a.t, s.write(ctx, all, nil)) }
+	return func() { require.NoError(a.t, s.write(ctx, all, inbox{})) }
 }
 
 // overtakeStop leaves a copy of "orders" with five records and a stop (see stopCursor) at offset 3. The source has lost

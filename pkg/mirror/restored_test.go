@@ -5,8 +5,6 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-
-	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 )
 
 // snapshot copies the site's disk, and returns a function that starts the site on that copy.
@@ -79,7 +77,7 @@ func TestAStreamDoesNotContinueACopyUnderAReusedID(t *testing.T) {
 	a.produce("young", 2)
 	resp, err := stream.Recv()
 	require.NoError(t, err)
-	require.ErrorIs(t, s.write(ctx, resp, make(chan *nodev1.ReadResponse)), errReplan)
+	require.ErrorIs(t, s.write(ctx, resp, inbox{}), errReplan)
 }
 
 func TestConsumersAreCopiedAfterTheSourceGoesBack(t *testing.T) {
@@ -159,7 +157,7 @@ func TestConsumersThatTheSourceHasLostAreNotAwaited(t *testing.T) {
 			for s.records.Load() < uint64(tc.orders+tc.others) {
 				resp, err := stream.Recv()
 				require.NoError(t, err)
-				require.NoError(t, s.write(ctx, resp, nil))
+				require.NoError(t, s.write(ctx, resp, inbox{}))
 			}
 			a.produce("orders", 1) // a busy source is always ahead
 			require.NoError(t, s.survey(ctx))

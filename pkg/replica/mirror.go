@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/batcher"
@@ -76,6 +77,9 @@ func (r *Replica) Copy(ctx context.Context, source string, batches []entry.Copie
 	if err := e.gateEntry(ctx, data); err != nil {
 		return err
 	}
+	if err := checkAgainstReserve(batches, r.reserve.MaxKafkaBytes()); err != nil {
+		return err
+	}
 	if err := e.checkEmptyLog(); err != nil {
 		return err
 	}
@@ -101,6 +105,18 @@ func (r *Replica) Copy(ctx context.Context, source string, batches []entry.Copie
 			return &TopicError{Topic: b.Topic, Verdict: o.Verdict, Expected: b.First, Next: o.Parts[0].Offset}
 		default:
 			return batcher.Refusal(b.Topic, o.Verdict)
+		}
+	}
+	return nil
+}
+
+// checkAgainstReserve refuses a large record above the limit that the reserve sets for Kafka's producers. A follower whose
+// disk fills could not store it, and so would never reach the later entries that free space.
+func checkAgainstReserve(batches []entry.CopiedBatch, limit int) error {
+	for i := range batches {
+		if b := &batches[i]; len(b.Records) > limit {
+			return record.TooLarge("records", fmt.Sprintf("offset %d of topic %q has %d bytes, and the target's limit is %d; "+
+				"raise log.reserve there to eight times that record's size", b.First, b.Topic, len(b.Records), limit))
 		}
 	}
 	return nil

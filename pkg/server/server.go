@@ -86,7 +86,7 @@ func New(cfg Config) (*Server, error) {
 	s.grpc = rpcserver.New(rpcserver.Config{
 		Services: table, Handshake: s.creds.accept, HandshakeTimeout: cfg.HandshakeTimeout, Opened: s.clients.track,
 		MaxStreams: int(cfg.MaxConcurrentStreams), MaxMessageBytes: maxMessageBytes, MaxHeaderBytes: maxHeaderBytes,
-		MaxMessageBytesOf: map[string]int{nodev1.Node_AppendKafka_FullMethodName: produce.MaxKafkaMessage},
+		MaxMessageBytesOf: map[string]int{nodev1.Node_AppendKafka_FullMethodName: produce.MaxKafkaMessage, nodev1.Mirror_Copy_FullMethodName: maxCopyBytes},
 		StreamWindow:      streamWindowBytes, ConnWindow: connWindowBytes,
 		PingTime: pingTime, PingTimeout: pingTimeout, MinPingInterval: minPingInterval,
 		MaxAge: cfg.ConnectionAge, AgeGrace: ageGrace, Workers: streamWorkers,

@@ -136,7 +136,7 @@ func (s *snapshot) extensionOf(t *catalog.Topic) entry.Extension {
 // settingsOf returns what a mirror needs to make a copy of t.
 func settingsOf(t *catalog.Topic) *nodev1.MirrorTopic {
 	return apiconf.MirrorTopic(t.Config, &nodev1.MirrorTopic{
-		Name: t.Name, Id: t.ID, AppendOnlyFrom: uint64(t.AppendOnlyFrom), KafkaSettings: string(t.KafkaSettings),
+		Name: t.Name, Id: t.ID, AppendOnlyFrom: uint64(t.AppendOnlyFrom), KafkaSettings: string(t.KafkaSettings), LargestPart: t.LargestPart,
 	})
 }
 

@@ -9,7 +9,6 @@ import (
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/record"
-	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
 // refuseScheduled returns an error if b has a job that a target without due times would run early.
@@ -37,7 +36,7 @@ func storeCopy(b *nodev1.MirrorBatch) ([]byte, error) {
 	if len(b.GetRecords()) == 0 { // a hole
 		return nil, nil
 	}
-	stored, err := record.StoreBatch(b.GetRecords(), b.GetCount(), entry.MaxBatchBytes, b.GetTimestamp())
+	stored, err := record.StoreBatch(b.GetRecords(), b.GetCount(), record.MaxLargePart, b.GetTimestamp())
 	if err != nil || b.GetIndex() == 0 || bytes.Equal(stored, b.GetRecords()) {
 		return stored, err
 	}

@@ -157,7 +157,11 @@ func (r *mirrorStream) refuseOldTarget(t *catalog.Topic) error {
 	default:
 		return nil
 	}
-	return apierr.Failed{Why: fmt.Sprintf("topic %q has %s: upgrade the mirror and the target, and run logd operator upgrade in the target", t.Name, why)}
+	return upgradeError(t.Name, why)
+}
+
+func upgradeError(topic, feature string) error {
+	return apierr.Failed{Why: fmt.Sprintf("topic %q has %s: upgrade the mirror and the target, and run logd operator upgrade in the target", topic, feature)}
 }
 
 // discover adds a new topic, whose first record the stream has reached, unless it was deleted since.
@@ -339,6 +343,10 @@ func (r *mirrorStream) addRecords(ctx context.Context, resp *nodev1.ReadResponse
 			return err
 		}
 		return r.addRecords(ctx, resp, t, b, to)
+	}
+	if record.IsLarge(len(records)) && int(r.format) < entry.LargeExtension.Format() {
+		// A released mirror stays here. A newer one learns the reason from its next survey, and stops only this topic.
+		return upgradeError(t.name, fmt.Sprintf("%s at offset %d", entry.LargeExtension, t.next))
 	}
 	sent := &nodev1.MirrorBatch{Topic: t.name, TopicId: b.Topic, FirstOffset: uint64(t.next), Count: uint32(count), Records: records, Timestamp: b.Timestamp}
 	resp.Batches = append(resp.Batches, sent)
