@@ -98,7 +98,9 @@ func load(ctx context.Context, address string, producers, rate int) error {
 	// A proxy that is down usually restarts quickly. By default, gRPC backs off to one attempt every two minutes.
 	reconnect := backoff.DefaultConfig
 	reconnect.MaxDelay = time.Second
-	conn, err := grpc.NewClient(address, grpc.WithTransportCredentials(creds),
+	// gRPC accepts 4 MiB by default, but Kafka's clients can write records of 8 MiB.
+	largeRecords := grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(16 << 20))
+	conn, err := grpc.NewClient(address, grpc.WithTransportCredentials(creds), largeRecords,
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: reconnect, MinConnectTimeout: 5 * time.Second}))
 	if err != nil {
 		return err

@@ -26,7 +26,8 @@ func run() error {
 	ctx, cancel := context.WithTimeout(context.Background(), 15*time.Second)
 	defer cancel()
 
-	conn, err := grpc.NewClient("localhost:8410", grpc.WithTransportCredentials(insecure.NewCredentials()))
+	largeRecords := grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(16 << 20)) // the default is 4 MiB
+	conn, err := grpc.NewClient("localhost:8410", grpc.WithTransportCredentials(insecure.NewCredentials()), largeRecords)
 	if err != nil {
 		return err
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// mergeMemory is what all partitions of a merge read ahead. Each may exceed its share by one record.
+// mergeMemory is what all partitions of a merge read ahead. Each may exceed its share by one record of up to 1 MiB.
 const mergeMemory = 64 << 20
 
 // ReadAll delivers the rest of the walk, or limit records unless that is 0. It merges the partitions of a topic with keys by append
@@ -27,7 +27,8 @@ func (w *Walk) ReadAll(ctx context.Context, limit uint64, each func(partition ui
 	if err != nil || !w.hasKeys {
 		return err
 	}
-	m := merge{left: left, share: min(windowMemory, mergeMemory/int(w.Count))}
+	share := mergeMemory / int(w.Count)
+	m := merge{left: left, share: min(share, windowMemory), largeBytes: max(share, record.MaxProduceBatch)}
 	if err := m.open(ctx, w); err != nil {
 		return err
 	}
@@ -39,6 +40,9 @@ type merge struct {
 	inputs []*mergeInput // those with records, in the order of delivery
 	left   uint64        // records to deliver
 	share  int           // bytes for each input
+	// A response above largeBytes is not read ahead, since 1,000 partitions could each hold 8 MiB. The merge notes its time,
+	// and reads it again in its turn.
+	largeBytes int
 }
 
 // mergeInput is one partition of a merge.
@@ -46,7 +50,8 @@ type mergeInput struct {
 	partition uint32
 	scan      *Scan
 	ahead     [][]byte
-	appended  uint64 // of ahead[0]
+	large     *uint64 // the append time of the record after those in ahead, if that is known to be large
+	appended  uint64  // of the next record
 }
 
 func (in *mergeInput) compare(other *mergeInput) int {
@@ -76,20 +81,40 @@ func (m *merge) open(ctx context.Context, w *Walk) error {
 
 // enqueue sorts a partition into m.inputs, unless it has ended.
 func (m *merge) enqueue(ctx context.Context, in *mergeInput) error {
-	if len(in.ahead) == 0 {
-		if err := m.fill(ctx, in); err != nil || len(in.ahead) == 0 {
+	if len(in.ahead) == 0 && in.large == nil {
+		if err := m.fill(ctx, in); err != nil {
 			return err
 		}
 	}
-	in.appended, _ = varint(content(in.ahead[0], responseRecord), recordAppended)
+	switch {
+	case len(in.ahead) > 0:
+		in.appended = appendTime(in.ahead[0])
+	case in.large != nil:
+		in.appended = *in.large
+	default:
+		return nil
+	}
 	i, _ := slices.BinarySearchFunc(m.inputs, in, (*mergeInput).compare)
 	m.inputs = slices.Insert(m.inputs, i, in)
 	return nil
 }
 
+func appendTime(response []byte) uint64 {
+	appended, _ := varint(content(response, responseRecord), recordAppended)
+	return appended
+}
+
+// fill reads the next records of a partition that has none ahead. It keeps a large one only if an earlier call has noted it.
 func (m *merge) fill(ctx context.Context, in *mergeInput) error {
+	isItsTurn := in.large != nil
+	in.large = nil
 	size := 0
 	return in.scan.Read(ctx, Page{Records: min(m.left, uint64(m.share/recordOverhead))}, func(response []byte) error {
+		mayBeLarge := isItsTurn && size == 0
+		if len(response) > m.largeBytes && !mayBeLarge {
+			in.large = new(appendTime(response))
+			return ErrStop
+		}
 		if size >= m.share {
 			return ErrStop
 		}
@@ -106,15 +131,25 @@ func (m *merge) deliver(ctx context.Context, each func(uint32, []byte) error) er
 		}
 		in := m.inputs[0]
 		m.inputs = slices.Delete(m.inputs, 0, 1)
-		m.left--
-		if err := each(in.partition, in.ahead[0]); err != nil || m.left == 0 {
+		if err := m.takeTurn(ctx, in, each); err != nil || m.left == 0 {
 			return err
 		}
-		in.ahead[0] = nil
-		in.ahead = in.ahead[1:]
 		if err := m.enqueue(ctx, in); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// takeTurn delivers the next record of a partition. A large one it only reads: compaction may have removed that since, so
+// the partition has to be sorted again.
+func (m *merge) takeTurn(ctx context.Context, in *mergeInput, each func(uint32, []byte) error) error {
+	if len(in.ahead) == 0 {
+		return m.fill(ctx, in)
+	}
+	response := in.ahead[0]
+	in.ahead[0] = nil
+	in.ahead = in.ahead[1:]
+	m.left--
+	return each(in.partition, response)
 }

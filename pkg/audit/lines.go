@@ -17,8 +17,8 @@ import (
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 
-// maxLine holds the largest record, even if each of its bytes is escaped.
-const maxLine = 16 << 20
+// maxLine holds the largest record: a value of 8 MiB with six bytes for each of its own, and 16 MiB for 1 MiB of empty headers.
+const maxLine = 64 << 20
 
 const howToExport = "export one record per line with logd consume -with-times, or over HTTP with with_times=true"
 

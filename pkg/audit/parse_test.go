@@ -63,7 +63,7 @@ func TestABadLineNamesItsCause(t *testing.T) {
 		`"Value" is not`:         withValue(`"denied","Value":"approved"`),
 		`"teXt" is not`:          withValue(`{"text":"denied","teXt":"approved"}`),
 		`unknown field "note"`:   withValue(`"approved","note":"denied"`),
-		"limit of 16 MiB":        strings.Repeat("x", maxLine),
+		"limit of 64 MiB":        strings.Repeat("x", maxLine),
 	} {
 		_, err := hashLines(strings.NewReader(goldenLine + "\n" + line))
 		require.ErrorContains(t, err, "line 2 ")

@@ -24,7 +24,7 @@ type Batch struct {
 }
 
 // EachBatch is like Each, but calls fn with all records that have arrived, up to limit. It never waits to fill a batch, and
-// reads as many records ahead. For exactly-once processing, fn passes the batch's Done to one [Client.ProduceDone] or
+// reads as many records ahead, up to 64 MiB with the batch. For exactly-once processing, fn passes the batch's Done to one [Client.ProduceDone] or
 // [Client.AppendKeysDone], and may return its error.
 //
 // Overlapping batches could both be appended, so EachBatch owns the cursor as with [FollowOptions.Exclusive]. Further
@@ -43,7 +43,7 @@ func (c *Cursor) EachBatch(ctx context.Context, limit int, fn func(Batch) error)
 		return apierr.Invalid{Field: "limit", Why: "must be at least 1"}
 	}
 	var fnErr error
-	err := c.eachBatch(ctx, limit, nil, func(_ context.Context, b Batch) error {
+	err := c.eachBatch(ctx, limit, new(readAhead), func(_ context.Context, b Batch) error {
 		fnErr = fn(b)
 		return fnErr
 	})
@@ -102,7 +102,7 @@ func (c *Cursor) eachBatchOfPartitions(ctx context.Context, count uint32, limit 
 // errStreamEnded drops a batch whose stream has ended while it waited for its turn. A standby may have its records.
 var errStreamEnded = errors.New("the stream has ended")
 
-// eachBatch is EachBatch for one partition. fn also gets the context of the batch's stream. ahead is nil for the only partition.
+// eachBatch is EachBatch for one partition. fn also gets the context of the batch's stream.
 func (c *Cursor) eachBatch(ctx context.Context, limit int, ahead *readAhead, fn func(context.Context, Batch) error) error {
 	backoff := newBackoff()
 	hadResponse := false

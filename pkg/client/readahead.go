@@ -50,13 +50,13 @@ type readAhead struct {
 
 // heldRecords is one stream's part of a readAhead.
 type heldRecords struct {
-	all   *readAhead // nil: there is no limit
-	sizes []int      // oldest first; guarded by all.mu
+	all   *readAhead
+	sizes []int // oldest first; guarded by all.mu
 }
 
 // add waits until rec fits. A stream that holds nothing never waits, so no partition starves.
 func (h *heldRecords) add(ctx context.Context, rec *logv1.Record) error {
-	if h.all == nil || rec == nil {
+	if rec == nil {
 		return nil
 	}
 	size := proto.Size(rec) + decodedOverhead
@@ -85,9 +85,6 @@ func (h *heldRecords) tryAdd(size int) <-chan struct{} {
 
 // release frees the oldest records, up to n.
 func (h *heldRecords) release(n int) {
-	if h.all == nil {
-		return
-	}
 	h.all.mu.Lock()
 	defer h.all.mu.Unlock()
 	n = min(n, len(h.sizes))

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
+
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/record"
@@ -22,6 +24,7 @@ import (
 // In a topic with keys, the cluster appends no letter whose key was deleted or written since. It redrives such a job in place if
 // the queue still lists it, and otherwise leaves the letter out. [RedriveOptions.LeftOut] reports those. If the cluster cannot
 // tell whether a key was deleted, Redrive fails at that letter; [RedriveOptions.InDoubt] gets past it.
+// It also fails at a letter that exceeds the limit of a record, as that of a Kafka client can. The error names the offset.
 //
 // Prefer [Queue.RedriveDead], which appends nothing for a job that the queue still lists. Before format 4, Redrive also sends the
 // letters of jobs that [Queue.RunNow] or [Queue.Cancel] has dealt with.
@@ -79,12 +82,11 @@ func (q *Queue) appendLetters(ctx context.Context, limit uint64, progress func(s
 // false if another call has passed the letter, or if it is settled, erased or left out.
 func (q *Queue) appendAgain(ctx context.Context, res *logv1.ConsumeResponse, opt RedriveOptions) (bool, error) {
 	letter := res.GetRecord()
-	topic := q.client.Topic(q.topic)
 	rec := q.originalRecord(letter)
-	_, err := q.client.ProduceDone(ctx, "", res.GetDone(), topic.Part(rec))
+	err := q.appendOriginal(ctx, res.GetDone(), rec)
 	if isInDoubt(err) && opt.InDoubt == SendInDoubt {
 		rec.Headers = append(rec.Headers, &logv1.Header{Key: record.HeaderDeadInDoubt, Value: []byte("true")})
-		_, err = q.client.ProduceDone(ctx, "", res.GetDone(), topic.Part(rec))
+		err = q.appendOriginal(ctx, res.GetDone(), rec)
 	}
 	info, _ := apierr.From(err)
 	var why string // the letter is left out
@@ -103,6 +105,17 @@ func (q *Queue) appendAgain(ctx context.Context, res *logv1.ConsumeResponse, opt
 		opt.LeftOut(LeftOutLetter{Topic: q.topic + record.DeadSuffix, Offset: letter.GetOffset(), Why: why})
 	}
 	return false, nil
+}
+
+// appendOriginal appends the record of a dead letter with the token of the redrive cursor. It refuses a large one itself,
+// since gRPC would refuse the message without a word about the cause.
+func (q *Queue) appendOriginal(ctx context.Context, done string, rec *logv1.Record) error {
+	if size := proto.Size(rec); record.IsLarge(size) {
+		return apierr.Invalid{Field: "record", IsTooLarge: true, Why: fmt.Sprintf("the record has %d bytes, the limit is %d for all but Kafka's "+
+			"clients; redrive such a job in place while the queue lists it as dead, or send it again with a Kafka client", size, record.MaxBytes)}
+	}
+	_, err := q.client.ProduceDone(ctx, "", done, q.client.Topic(q.topic).Part(rec))
+	return err
 }
 
 // isInDoubt reports whether the leader has refused a dead letter because its key may have been deleted.

@@ -69,7 +69,7 @@ type Range struct {
 //
 // Scan reads several partitions one after the other, in either order from partition 0 on. From and Until apply to each, and
 // fail with PARTITIONED if they are offsets. Limit applies to all together. If the topic has keys, Scan instead merges the
-// partitions by append time, and buffers up to 64 MiB plus one record for each.
+// partitions by append time, and buffers up to 64 MiB plus about 1 MiB for each.
 func (t *Topic) Scan(ctx context.Context, r Range, fn func(*logv1.Record) error) error {
 	return t.ScanPartitions(ctx, r, func(_ *uint32, rec *logv1.Record) error { return fn(rec) })
 }

@@ -72,7 +72,7 @@ const MaxJSONLine = 8 << 20
 
 var (
 	errTooLarge = fmt.Errorf("it exceeds the record limit of %d bytes; split it, or store it elsewhere and append its address", record.MaxBytes)
-	errLongJSON = fmt.Errorf("it exceeds the limit of %d bytes for a line of JSON; write one record per line", MaxJSONLine)
+	errLongJSON = fmt.Errorf("it exceeds the limit of %d bytes for a line of JSON; write one record per line, of at most %d bytes", MaxJSONLine, record.MaxBytes)
 )
 
 // Parser turns input into records.
