@@ -129,7 +129,9 @@ func readTail(r *round, q *query) (cell, error) {
 	}
 	var all results
 	isError := false
-	for lines := bufio.NewScanner(resp.Body); !slices.ContainsFunc(all, q.isLast) && lines.Scan(); {
+	lines := bufio.NewScanner(resp.Body)
+	lines.Buffer(nil, 2*record.MaxLargeBytes)
+	for !slices.ContainsFunc(all, q.isLast) && lines.Scan() {
 		// Only an error's event has a name.
 		isError = isError || strings.HasPrefix(lines.Text(), "event: ")
 		data, isData := strings.CutPrefix(lines.Text(), "data: ")

@@ -171,7 +171,7 @@ func (r *round) check(column reader, q *query, want cell) {
 	got, err := cellOf(column.read(r, q))
 	where := fmt.Sprintf("in the %s, %s, by the name %s", r.place, r.moment, q.topicName)
 	if err != nil {
-		q.t.Errorf("row %q, column %q: want %q, but it fails %s: %v", q.name, column.name, want, where, err)
+		q.t.Errorf("row %q, column %q: want %q, but it fails %s: %.2000v", q.name, column.name, want, where, err)
 	} else if got != want {
 		q.t.Errorf("row %q, column %q: want %q, but got %q %s", q.name, column.name, want, got, where)
 	}

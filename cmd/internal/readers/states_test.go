@@ -3,10 +3,13 @@ package readers_test
 import (
 	"fmt"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/logd-io/logd/internal/testutil/largetest"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
 	"github.com/logd-io/logd/pkg/record"
@@ -35,6 +38,7 @@ type state struct {
 	isTombstone bool      // the subject deletes its key
 	successor   successor // what follows the subject
 	isPinned    bool      // retention passes the subject, but its job keeps it
+	isLarge     bool      // the subject has 8 MiB, so a Kafka client writes it
 
 	// isNull makes the tombstone begin as a null value, which change must turn into one.
 	isNull bool
@@ -68,7 +72,10 @@ var states = []state{
 	{name: "deleted", keys: client.KeysHistory, successor: deletesKey},
 	{name: "deleted, compacted", keys: client.KeysHistory, successor: deletesKey, change: compact},
 	{name: "tombstone", keys: client.KeysHistory, isTombstone: true},
+	{name: "large", keys: client.KeysHistory, isLarge: true},
 }
+
+var largeValue = sync.OnceValue(func() []byte { return largetest.Value(largetest.MaxValue) })
 
 func trim(s *site, sub *subject) {
 	_, err := s.proxy.Topic(sub.partitionName()).Trim(s.ctx, subjectOffset+1)
@@ -113,13 +120,15 @@ type subject struct {
 	appended   time.Time // the subject's append time
 }
 
-// newSubjects returns two subjects for each state: in a topic with one partition, and in the middle one of three.
+// newSubjects returns two subjects for each state: in a topic with one partition, and in the middle one of three. A large
+// subject is only in the second, since each read of it takes a hundred times as long.
 func newSubjects() (subjects []*subject) {
 	for i := range states {
 		name := strings.NewReplacer(", ", "-", " ", "-").Replace(states[i].name)
-		subjects = append(subjects,
-			&subject{state: &states[i], topic: name, partitions: 1},
-			&subject{state: &states[i], topic: name + "-3", partitions: 3, partition: 1})
+		if !states[i].isLarge {
+			subjects = append(subjects, &subject{state: &states[i], topic: name, partitions: 1})
+		}
+		subjects = append(subjects, &subject{state: &states[i], topic: name + "-3", partitions: 3, partition: 1})
 	}
 	return subjects
 }
@@ -142,6 +151,9 @@ func (sub *subject) written(offset uint64) *logv1.Record {
 	if offset == subjectOffset && sub.isTombstone || isSuccessor && sub.successor == deletesKey {
 		r.Tombstone = true
 		r.Value = nil
+	}
+	if offset == subjectOffset && sub.isLarge {
+		r.Value = largeValue()
 	}
 	return r
 }
@@ -166,7 +178,15 @@ func (s *site) create(sub *subject) {
 	require.NoError(s.t, err)
 	s.fillOtherPartitions(sub)
 	s.appendRecords(sub, olderOffset)
-	s.appendRecords(sub, subjectOffset, nextOffset)
+	if sub.isLarge {
+		r := sub.written(subjectOffset)
+		largetest.Write(s.t, s.Kafka(), &kgo.Record{
+			Topic: sub.topic, Partition: int32(sub.partition), Key: r.GetKey(), Value: r.GetValue(), Timestamp: timeOf(subjectOffset),
+		})
+		s.appendRecords(sub, nextOffset)
+	} else {
+		s.appendRecords(sub, subjectOffset, nextOffset)
+	}
 	s.appendRecords(sub, lastOffset)
 
 	// This read goes to a node. A proxy would remember the record for a second, also after its erasure.
