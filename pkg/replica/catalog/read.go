@@ -78,8 +78,15 @@ func (c *Catalog) Probe(t Topic, offset record.Offset) (appended int64, holeEnd 
 	return b.Timestamp, 0, err
 }
 
-// locate returns the batch at an offset. It reads no records from the log.
+// locate returns the batch at an offset. It reads no records from the log, and no large one from a pack.
 func (c *Catalog) locate(t *Topic, offset record.Offset) (_ record.Batch, isHole bool, _ error) {
+	if v := c.View(); t.LargestPart > 0 && t.Pins.From <= offset && offset < t.ReadEnd() {
+		// No cache has such a record, so each scrape of the consumers' ages would decompress it again.
+		k := c.Packs.ChunkAt(v.Runs.Between(t.Floor, t.PositionAfter), t.ID, offset)
+		if k != nil && k.IsLarge() && k.Position >= max(t.Floor, v.Lowest) {
+			return record.Batch{First: k.First, Position: k.Position, Count: 1, Timestamp: k.Newest}, false, nil
+		}
+	}
 	var a commitlog.Applied
 	batches, err := c.read(t, offset, 0, nil, func(v *View) (_ []record.Batch, err error) {
 		if record.Position(offset) < t.split {
