@@ -25,7 +25,11 @@ func (c *comparison) stopInexpressible(p *pair) {
 	if stateOf(c.link) == entry.Promote || !mayBeBound && !p.isFlowing() {
 		return
 	}
-	x := entry.Newest(entry.RowExtension(p.name, apiconf.FromNode(p.source), ""), entry.SizeExtension(p.source.GetLargestPart()))
+	x := entry.Newest(
+		entry.RowExtension(p.name, apiconf.FromNode(p.source), ""),
+		entry.SizeExtension(p.source.GetLargestPart()),
+		entry.SettingsExtension(record.KafkaSettings(p.source.GetKafkaSettings())),
+	)
 	if x != "" && int(c.target.GetFormat()) < x.Format() {
 		p.stop(Refused, "%s needs format %d: %s", x, x.Format(), upgradeAdvice)
 	} else if setting := settingOfFormat3(p.source); setting != "" && !c.hasJobs() {

@@ -147,8 +147,8 @@ func (r *mirrorStream) rewind(t catalog.Topic, offset record.Offset) error {
 // refuseOldTarget returns an error if an older mirror or target would copy t wrongly.
 func (r *mirrorStream) refuseOldTarget(t *catalog.Topic) error {
 	var why string
-	switch x := entry.RowExtension(t.Name, t.Config, ""); {
-	case x != "" && r.format < entry.FormatExtended:
+	switch x := entry.Newest(entry.RowExtension(t.Name, t.Config, ""), entry.SettingsExtension(t.KafkaSettings)); {
+	case x != "" && int(r.format) < x.Format():
 		why = string(x) + ", which its copy would lack"
 	case r.dones == nil && t.HasKeys():
 		why = "keys, and the target would keep its deleted keys"
@@ -220,13 +220,15 @@ func (r *mirrorStream) announceAppendOnly(resp *nodev1.ReadResponse) error {
 		if err != nil {
 			return err
 		}
-		if !t.Config.AppendOnly {
-			continue
+		// A released mirror does not notice that a topic has got LogAppendTime, and would not open another stream.
+		if t.Config.AppendOnly || t.KafkaSettings.HasAppendTime() {
+			if err := r.refuseOldTarget(&t); err != nil {
+				return err
+			}
 		}
-		if err := r.refuseOldTarget(&t); err != nil {
-			return err
+		if t.Config.AppendOnly {
+			resp.Topics = append(resp.Topics, settingsOf(&t))
 		}
-		resp.Topics = append(resp.Topics, settingsOf(&t))
 	}
 	return nil
 }
