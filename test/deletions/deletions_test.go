@@ -85,7 +85,7 @@ func wanted() (names []string) {
 		"call ": {
 			"delete topic", "delete queue", "delete cursor", "read cursor", "erase key", "pack", "compact", "run", "purge by age", "rewind to earliest",
 			"move key", "receive unknown", "finish batch", "upgrade",
-			"CreateTopics", "CreatePartitions", "DeleteTopics", "OffsetDelete", "DeleteGroups", "LeaveGroup",
+			"CreateTopics", "CreatePartitions", "DeleteTopics", "OffsetDelete", "DeleteGroups", "LeaveGroup", "reset group",
 		},
 	} {
 		for _, name := range all {
