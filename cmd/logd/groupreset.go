@@ -17,7 +17,7 @@ import (
 func groupResetCommand() cli.Command {
 	return cli.Command{
 		Name:     "group reset",
-		Synopsis: "Move a Kafka group to the start, the end, a time or an offset",
+		Synopsis: "Move a Kafka group's committed offsets",
 		Args:     "<group>",
 		Long: `Sets a group's committed offsets, and prints the old and the new one of each partition. Stop the
 group's members first. -address is a proxy or any node.

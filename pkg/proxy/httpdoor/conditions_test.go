@@ -13,24 +13,25 @@ import (
 
 // validWrites has what a route needs besides its path. A new route that needs something fails the test until it is here.
 var validWrites = map[string]struct{ query, body string }{
-	"PUT /keys":                   {query: "?key=k"},
-	"DELETE /keys":                {query: "?key=k"},
-	"PATCH ":                      {query: "?retain_age=9d"},
-	"POST /trim":                  {query: "?before=1"},
-	"POST /erase":                 {query: "?offsets=0"},
-	"POST /cursors/{name}/next":   {query: "?done={done}"},
-	"PUT /cursors/{name}":         {query: "?done={done}"},
-	"POST /cursors/{name}/rewind": {query: "?to=1"},
-	"POST /queues/{name}/ack":     {query: "?receipts={receipt}"},
-	"PUT /queues/{name}":          {query: "?lease=99s"},
-	"PATCH /queues/{name}":        {query: "?lease=99s"},
-	"POST /queues/{name}/cancel":  {query: "?offsets=0"},
-	"POST /queues/{name}/move":    {query: "?offsets=1&due=1h"},
-	"POST /queues/{name}/redrive": {query: "?offsets=0"},
-	"POST /queues/{name}/rewind":  {query: "?to=1"},
-	"POST /v1/batches":            {body: `{"parts":[{"topic":"{topic}","records":[{"value":"v"}]}]}`},
-	"POST /":                      {body: `{"record":{"value":"dg=="}}`},
-	"POST /log.v1.Topics/Produce": {body: `{"topic":"{topic}","record":{"value":"dg=="}}`},
+	"PUT /keys":                    {query: "?key=k"},
+	"DELETE /keys":                 {query: "?key=k"},
+	"PATCH ":                       {query: "?retain_age=9d"},
+	"POST /trim":                   {query: "?before=1"},
+	"POST /erase":                  {query: "?offsets=0"},
+	"POST /cursors/{name}/next":    {query: "?done={done}"},
+	"PUT /cursors/{name}":          {query: "?done={done}"},
+	"POST /cursors/{name}/rewind":  {query: "?to=1"},
+	"POST /queues/{name}/ack":      {query: "?receipts={receipt}"},
+	"PUT /queues/{name}":           {query: "?lease=99s"},
+	"PATCH /queues/{name}":         {query: "?lease=99s"},
+	"POST /queues/{name}/cancel":   {query: "?offsets=0"},
+	"POST /queues/{name}/move":     {query: "?offsets=1&due=1h"},
+	"POST /queues/{name}/redrive":  {query: "?offsets=0"},
+	"POST /queues/{name}/rewind":   {query: "?to=1"},
+	"POST /v1/groups/{name}/reset": {query: "?to=latest"},
+	"POST /v1/batches":             {body: `{"parts":[{"topic":"{topic}","records":[{"value":"v"}]}]}`},
+	"POST /":                       {body: `{"record":{"value":"dg=="}}`},
+	"POST /log.v1.Topics/Produce":  {body: `{"topic":"{topic}","record":{"value":"dg=="}}`},
 }
 
 func testEveryWriteEvaluatesConditions(w fixture) {
@@ -59,6 +60,10 @@ func testEveryWriteEvaluatesConditions(w fixture) {
 			"{done}", s.post(topic+"/cursors/n/next", "").field("done"), "{receipt}", s.post(topic+"/queues/n/receive", "").field("receipt"))
 		valid := validWrites[strings.Replace(route, "/v1/topics/{topic}", "", 1)]
 		body := fill.Replace(valid.body)
+		if strings.HasPrefix(path, "/v1/groups/") { // n is a native cursor, which no group may take
+			path = strings.Replace(path, "{name}", "conditional-group", 1)
+			s.post(path+"?to=earliest&topic=conditional", "").expect(200, `"is_new":true`)
+		}
 		send := func(headers ...string) response {
 			return s.do(method, fill.Replace(path+valid.query), body, append(headers, asJSON)...)
 		}

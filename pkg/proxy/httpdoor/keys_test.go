@@ -172,7 +172,8 @@ func testReadersPassHoles(w fixture) {
 	tail.next("id: -1@")
 	earlyID := tail.next("id: 0@")
 	s.do("PATCH", topic+"?keys=newest", "").expect(200)
-	s.do("DELETE", topic+"/keys/z", "").expect(200, `"offset":8`)
+	// Only an erasure lets a partition end with a hole. Any other last tombstone would stay.
+	s.post(topic+"/erase?key=z", "").expect(200, `"tombstone_offsets":"8"`)
 	s.post(topic+"/compact", "").expect(200)
 	testutil.Eventually(w.T, bound, func() error {
 		if s.get(records+"/8").status != 410 {
