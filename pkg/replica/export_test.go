@@ -180,6 +180,9 @@ func (r *Replica) Doubt() {
 	r.engine.Load().detector.Differs(divergence.Note{Index: 1, Digest: 1}, "", 0)
 }
 
+// RaftApplied returns the index of the last entry that Raft has queued for the state machine.
+func (r *Replica) RaftApplied() uint64 { return r.engine.Load().raft.AppliedIndex() }
+
 // HoldApply keeps the state machine from applying entries until the returned function is called.
 func (r *Replica) HoldApply() (release func()) {
 	f := r.engine.Load().fsm

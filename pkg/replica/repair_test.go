@@ -53,16 +53,21 @@ func (n *node) requireSameEntries(others []commitlog.Entry) {
 	}
 }
 
-// awaitRepair waits until nothing is corrupt on n, and it follows or leads.
+// isRepaired reports whether nothing is corrupt on n, and it follows or leads.
+func (n *node) isRepaired() bool {
+	s := n.r.Stats()
+	return s.State != replica.StateIdle && s.Damaged == 0 && n.r.WaitsFor() == "" && !n.r.Store().Damage().Blocked
+}
+
+// awaitRepair waits until n is repaired.
 func (n *node) awaitRepair() {
 	n.c.t.Helper()
-	var s replica.Stats
 	for end := time.Now().Add(2 * testTimeout); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
-		s = n.r.Stats()
-		if s.State != replica.StateIdle && s.Damaged == 0 && n.r.WaitsFor() == "" && !n.r.Store().Damage().Blocked {
+		if n.isRepaired() {
 			return
 		}
 	}
+	s := n.r.Stats()
 	var ended error
 	select {
 	case ended = <-n.ended:

@@ -1,6 +1,7 @@
 package replica_test
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -13,6 +14,7 @@ import (
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/pkg/vfs"
 )
 
 // damageSim corrupts one node at a time, running or not, and causes other faults meanwhile.
@@ -149,8 +151,62 @@ func (s *damageSim) round(t *testing.T) {
 	if n.r == nil {
 		n.start()
 	}
+	n.restartAfterCorruptApply()
+	n.scanForDamage()
+	for end := time.Now().Add(testTimeout); !n.isRepaired() && time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
+		if n.restartAfterCorruptApply() {
+			n.scanForDamage()
+		}
+	}
+	n.awaitRepair()
+}
+
+// restartAfterCorruptApply does a supervisor's work, and reports whether n needed it. A node stops if an entry becomes
+// corrupt after Raft has read it, but before its records are published. Its next start repairs the entry.
+func (n *node) restartAfterCorruptApply() bool {
+	if len(n.ended) == 0 {
+		return false
+	}
+	err := n.stop()
+	require.ErrorContains(n.c.t, err, "publish offsets")
+	require.ErrorAs(n.c.t, err, new(*commitlog.CorruptError))
+	n.start()
+	return true
+}
+
+// The case is rare in the simulation, so this test causes it. It runs in real time, since HoldApply holds a mutex.
+func TestAnEntryThatBecomesCorruptBeforeItsApplyIsRepairedAtTheNextStart(t *testing.T) {
+	t.Parallel()
+	c := boot(t, 3, func(cfg *replica.Config) {
+		cfg.CacheBytes = 2048
+		cfg.Heartbeat = 2 * time.Second // on a busy machine, the held follower could otherwise be elected
+	})
+	c.produce([16]byte{1}, 0, "first")
+	c.awaitNext(1)
+	n := c.followers()[0]
+	release := sync.OnceFunc(n.r.HoldApply())
+	defer release()
+	const count = 6
+	for i := range uint64(count) { // together they exceed the log's cache
+		c.produce([16]byte{1}, 1+i, fmt.Sprintf("held %d%600s", i, ""))
+	}
+	last := c.leader().r.Log().Last()
+	c.eventually(func() bool { return n.r.RaftApplied() >= last }, "Raft has passed the entries to the state machine")
+	for _, name := range files(t, n.fs, ".seg") {
+		content, err := vfs.ReadFile(n.fs, name)
+		require.NoError(t, err)
+		// Publishing reads only the headers of frames. One lies between these two records.
+		for at := bytes.Index(content, []byte("held 0")); 0 <= at && at < bytes.Index(content, []byte("held 1")); at++ {
+			require.NoError(t, n.fs.Corrupt(name, int64(at), 1))
+		}
+	}
+	release()
+	c.eventually(func() bool { return len(n.ended) > 0 }, "the node stops")
+	require.True(t, n.restartAfterCorruptApply())
 	n.scanForDamage()
 	n.awaitRepair()
+	c.awaitNext(1 + count)
+	c.awaitEqual()
 }
 
 // reader reads random records and compares them with the acknowledged ones. A node may refuse or be away, but
