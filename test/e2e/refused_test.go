@@ -34,7 +34,8 @@ import (
 // node's RPC port while the cluster is under load.
 func TestUnauthorizedCallersAreRefused(t *testing.T) {
 	t.Parallel()
-	w := prepare(t, nil, withLongHeartbeat, func(o *harness.Options) { o.NodeConfig = "limits {\n  handshake_timeout = \"1s\"\n}\n" })
+	// The timeout ends the silent connection. On a busy machine, a shorter one would also cut off honest handshakes.
+	w := prepare(t, nil, withLongHeartbeat, func(o *harness.Options) { o.NodeConfig = "limits {\n  handshake_timeout = \"5s\"\n}\n" })
 	w.up()
 	tr := w.load()
 	tr.more(100)

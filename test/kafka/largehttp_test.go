@@ -79,7 +79,7 @@ func TestHTTPShowsLargeRecords(t *testing.T) {
 	}
 	require.NoError(t, produceBatch(dial(t, c.broker), "files", kafkabatch.New(records...)))
 
-	call := func(t *testing.T, method, path, body string, isCompressed bool) (*http.Response, []byte) {
+	call := func(t *testing.T, method, path, body string, isCompressed bool) (http.Header, []byte) {
 		req, err := http.NewRequestWithContext(t.Context(), method, "http://"+c.Proxy()+path, strings.NewReader(body))
 		require.NoError(t, err)
 		req.Header.Set("Content-Type", "application/json")
@@ -92,7 +92,7 @@ func TestHTTPShowsLargeRecords(t *testing.T) {
 		content, err := io.ReadAll(resp.Body)
 		require.NoError(t, err)
 		require.Equal(t, http.StatusOK, resp.StatusCode, "%.300s", content)
-		return resp, content
+		return resp.Header, content
 	}
 	_, err = c.log.Topic("files").Queue("listed").Ensure(t.Context(), &logv1.QueueSettings{})
 	require.NoError(t, err)
@@ -107,7 +107,7 @@ func TestHTTPShowsLargeRecords(t *testing.T) {
 			var got [][]byte
 			for calls, next := 0, query; len(got) < len(want); calls++ {
 				require.Less(t, calls, len(want), "each response has a record")
-				resp, content := call(t, method, "/v1/topics/files/"+route+"?"+next, "", calls%2 == 0)
+				header, content := call(t, method, "/v1/topics/files/"+route+"?"+next, "", calls%2 == 0)
 				for lines := json.NewDecoder(bytes.NewReader(content)); lines.More(); {
 					var page shownPage
 					require.NoError(t, lines.Decode(&page))
@@ -120,7 +120,7 @@ func TestHTTPShowsLargeRecords(t *testing.T) {
 						next = fmt.Sprint(query, "&after=", len(got)-1)
 					}
 				}
-				if link, ok := strings.CutPrefix(resp.Header.Get("Link"), "<?"); ok {
+				if link, ok := strings.CutPrefix(header.Get("Link"), "<?"); ok {
 					next, _, _ = strings.Cut(link, ">")
 				}
 			}

@@ -163,7 +163,7 @@ func (f *fetch) lookUpLocally(isConfirmed bool) (isAnyMissing bool, _ error) {
 // lookUpPartition finds a partition in this node's catalog, or notes what is missing.
 func (f *fetch) lookUpPartition(p *partition) (err error) {
 	if p.named.refusal != nil {
-		return nil
+		return nil //nolint:nilerr // the response carries the refusal
 	}
 	if p.named.lacksID {
 		p.missing = errUnknownID // this holds even if the id appears before its second lookup
