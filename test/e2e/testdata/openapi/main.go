@@ -114,6 +114,7 @@ func call(c *ClientWithResponses) {
 
 	equal(must(c.ListGroupsWithResponse(ctx, nil)).JSON200.Groups[0].Name, "billing")
 	must(c.GetGroupWithResponse(ctx, "billing", nil))
+	equal(must(c.ResetGroupWithResponse(ctx, "shipping", &ResetGroupParams{To: "earliest", Topic: new("payments")})).JSON200.IsNew, true)
 
 	must(c.BookProduceWithResponse(ctx, nil, BookEnvelope{Record: BookRecord{Value: []byte("hi")}}))
 	equal(must(c.GetHealthWithResponse(ctx)).JSON200.Write.Ok, true)
