@@ -22,8 +22,8 @@ type Hold struct {
 	purged      atomic.Pointer[manifest.PurgedErasures] // written under Catalog.mu
 
 	// nulls is nil unless the hold is a backup's. That has the settings of its first moment, so it must not get the tombstones
-	// that a later change of them makes.
-	nulls map[uint64]manifest.Nulls
+	// that a later change of them makes. It is a pointer because a released type must stay comparable.
+	nulls *map[uint64]manifest.Nulls
 }
 
 // Hold holds the current view, for work that can begin again. The caller must release it.
@@ -36,7 +36,7 @@ func (c *Catalog) HoldForBackup(description string) *Hold {
 	h := &Hold{View: c.View(), c: c, backup: description}
 	h.purged.Store(new(manifest.PurgedErasures))
 	if description != "" {
-		h.nulls = c.allNulls()
+		h.nulls = new(c.allNulls())
 	}
 	c.holds = append(c.holds, h)
 	return h

@@ -75,7 +75,7 @@ func (s *Scanner) visibility(topic uint64) manifest.Visibility {
 	purged := s.hold.purgedErasures()
 	partition := manifest.Stored(topic)
 	if s.hold != nil && s.hold.nulls != nil {
-		partition.Nulls = s.hold.nulls[topic]
+		partition.Nulls = (*s.hold.nulls)[topic]
 	} else {
 		partition.Nulls = s.c.nullsOf(topic)
 	}
