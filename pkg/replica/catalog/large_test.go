@@ -45,10 +45,13 @@ func TestAReaderLoadsALargeRecordOnlyInItsTurn(t *testing.T) {
 				var got string
 				allocated := testutil.Allocated(func() { got = s.next(r, 1<<20) })
 				require.Equal(t, page, got)
-				if len(page) > len("0:1") {
+				switch {
+				case testutil.Race: // pools drop buffers at random then
+				case len(page) > len("0:1"):
 					require.Less(t, int(allocated), largeBytes, "the page of small records, backward: %v", backward)
-				} else {
-					require.Less(t, int(allocated), 3*largeBytes, "the record is read and copied, and no other")
+				default:
+					// The record is read and copied. A third buffer is new if the collector has just emptied its pool.
+					require.Less(t, int(allocated), 4*largeBytes, "the other partitions' records stay unread")
 				}
 			}
 			require.Empty(t, s.next(r, 1<<20))
