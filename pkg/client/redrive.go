@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 
@@ -24,7 +25,7 @@ import (
 // In a topic with keys, the cluster appends no letter whose key was deleted or written since. It redrives such a job in place if
 // the queue still lists it, and otherwise leaves the letter out. [RedriveOptions.LeftOut] reports those. If the cluster cannot
 // tell whether a key was deleted, Redrive fails at that letter; [RedriveOptions.InDoubt] gets past it.
-// It also fails at a letter that exceeds the limit of a record, as that of a Kafka client can. The error names the offset.
+// It also fails if a letter to append exceeds the limit of a record, as that of a Kafka client can. The error names the offset.
 //
 // Prefer [Queue.RedriveDead], which appends nothing for a job that the queue still lists. Before format 4, Redrive also sends the
 // letters of jobs that [Queue.RunNow] or [Queue.Cancel] has dealt with.
@@ -107,14 +108,38 @@ func (q *Queue) appendAgain(ctx context.Context, res *logv1.ConsumeResponse, opt
 	return false, nil
 }
 
-// appendOriginal appends the record of a dead letter with the token of the redrive cursor. It refuses a large one itself,
-// since gRPC would refuse the message without a word about the cause.
+// appendOriginal appends the record of a dead letter with the token of the redrive cursor. A record that is too large fails
+// only if the cluster would have appended it.
 func (q *Queue) appendOriginal(ctx context.Context, done string, rec *logv1.Record) error {
+	err := checkNotLarge(rec)
+	if err == nil {
+		_, err = q.client.ProduceDone(ctx, "", done, q.client.Topic(q.topic).Part(rec))
+	}
+	if info, _ := apierr.From(err); info.Metadata[apierr.KeyTooLarge] == "" {
+		return err
+	}
+	if verdict := q.offerWithoutValue(ctx, done, rec); apierr.ReasonOf(verdict) != apierr.ReasonConflict {
+		return verdict
+	}
+	return err
+}
+
+// checkNotLarge refuses a large record, since gRPC would refuse its message without a word about the cause.
+func checkNotLarge(rec *logv1.Record) error {
 	if size := proto.Size(rec); record.IsLarge(size) {
 		return apierr.Invalid{Field: "record", IsTooLarge: true, Why: fmt.Sprintf("the record has %d bytes, the limit is %d for all but Kafka's "+
 			"clients; redrive such a job in place while the queue lists it as dead, or send it again with a Kafka client", size, record.MaxBytes)}
 	}
-	_, err := q.client.ProduceDone(ctx, "", done, q.client.Topic(q.topic).Part(rec))
+	return nil
+}
+
+// offerWithoutValue gets the cluster's verdict on a dead letter, and appends nothing. Only the cluster knows whether the
+// letter is settled or its key has changed, and it tells that only in response to an append. So this append expects an offset
+// that no topic reaches. The cluster checks that last, so CONFLICT means that it would have appended the letter.
+func (q *Queue) offerWithoutValue(ctx context.Context, done string, rec *logv1.Record) error {
+	part := q.client.Topic(q.topic).Part(&logv1.Record{Key: rec.GetKey(), Headers: rec.GetHeaders()})
+	part.ExpectedOffset = new(uint64(math.MaxInt64))
+	_, err := q.client.ProduceDone(ctx, "", done, part)
 	return err
 }
 
