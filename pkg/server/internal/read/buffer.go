@@ -33,10 +33,10 @@ func (r *Buffer) Reserve(ctx context.Context, limit int) error {
 	return r.memory.Wait(ctx, readCost(limit))
 }
 
-// reserveBriefly is Reserve for a unary call.
-func (r *Buffer) reserveBriefly(ctx context.Context, limit int) error {
+// reserveBriefly is Reserve for a unary call that takes size bytes of memory.
+func (r *Buffer) reserveBriefly(ctx context.Context, size int) error {
 	r.memory = membudget.From(ctx).Reserve(membudget.Responses)
-	return r.memory.WaitBriefly(ctx, readCost(limit))
+	return r.memory.WaitBriefly(ctx, size)
 }
 
 // Get returns n bytes with arbitrary content.

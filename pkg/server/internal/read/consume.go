@@ -88,7 +88,7 @@ func (s *Service) consumeOne(ctx context.Context, q *readCall) (*call.Frame, err
 	}
 	var r Buffer
 	defer r.Free() // the response is a copy
-	if err := r.reserveBriefly(ctx, q.largestPart()); err != nil {
+	if err := r.reserveBriefly(ctx, readCost(q.largestPart())); err != nil {
 		return nil, err
 	}
 	// The read may have waited. The caller must not get a record that arrived after it lost its permission.

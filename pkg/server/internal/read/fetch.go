@@ -86,7 +86,7 @@ func (s *Service) fetchOnce(ctx context.Context, f *fetchCall) (*call.Frame, err
 	}
 	var r Buffer
 	defer r.Free()
-	if err := r.reserveBriefly(ctx, f.readBytes()); err != nil {
+	if err := r.reserveBriefly(ctx, readCost(f.readBytes())); err != nil {
 		return nil, err
 	}
 	// The read may have waited. The caller must not get a record that arrived after it lost its permission.

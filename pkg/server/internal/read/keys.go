@@ -146,13 +146,9 @@ func (k *keyCall) respond(ctx context.Context, seen uint64, timeout time.Duratio
 	if !k.linearizable && !k.isLikeStream && !k.s.Replica.View().Ready { // a returning node may have keys that were deleted long ago
 		return nil, k.s.Progress.BehindError()
 	}
-	size := max(record.MaxBytes, k.largestPart())
-	if !k.isOneRecord {
-		size += keyPageBytes
-	}
 	var r Buffer
 	defer r.Free()
-	if err := r.reserveBriefly(ctx, size); err != nil {
+	if err := r.reserveBriefly(ctx, k.cost()); err != nil {
 		return nil, err
 	}
 	// The read may have waited. The caller must not get a record that arrived after it lost its permission.
@@ -187,6 +183,17 @@ func (k *keyCall) respond(ctx context.Context, seen uint64, timeout time.Duratio
 	// Scanned bytes count, or a search for absent keys could read the whole topic at no cost.
 	k.by.Rates.ChargeRead(k.by.Principal, max(recordBytes(k.page.Records), k.page.Scanned))
 	return k.encode()
+}
+
+// cost returns the memory of the read. A large record counts a third time: the catalog copies it out of the batch that it
+// has read, and a scan may hold that copy while it reads and copies the next one.
+func (k *keyCall) cost() int {
+	largest := k.largestPart()
+	limit := max(record.MaxBytes, largest)
+	if !k.isOneRecord {
+		limit += keyPageBytes
+	}
+	return readCost(limit) + largest
 }
 
 // seen returns the position for the client's session. The lower it is, the less its next read waits for another follower.
