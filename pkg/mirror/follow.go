@@ -38,6 +38,8 @@ type task struct {
 	refusal      string // why the target has refused one of the consumers that were copied last
 	hasConsumers bool   // the task has copied all consumers of some moment
 	standby      int    // for how many more surveys the task leaves the records to another mirror
+
+	oversized map[uint64]oversizedRecord // by the id of its topic in the source
 }
 
 // session copies with one stream of the source, until the first error.
@@ -275,7 +277,7 @@ func (s *session) copy(ctx context.Context, batches []*nodev1.MirrorBatch) error
 		return err
 	})
 	if err != nil {
-		return err
+		return s.noteOversized(batches, err)
 	}
 	for _, b := range batches {
 		if n := len(b.GetRecords()); n > 0 { // not a hole

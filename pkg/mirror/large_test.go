@@ -80,6 +80,28 @@ func TestATargetChecksALargeRecordAgainstItsReserve(t *testing.T) {
 	require.ErrorContains(t, err, "raise log.reserve")
 }
 
+func TestARecordAboveTheTargetsReserveStopsOnlyItsTopic(t *testing.T) {
+	t.Parallel()
+	a := newSite(t)
+	b := newSite(t, func(n *config.Node) { n.Log.Reserve = 16 * config.MiB })
+	a.produce("files", 1)
+	a.produceLarge("files", 2<<20)
+	a.produce("files", 1)
+	a.produce("plain", 1)
+	m := newMirror(a, b)
+	stop, _ := background(t, m.Follow)
+	awaitEqual(a, b, "plain")
+	problem := awaitState(t, m, "files", Refused).Problem
+	require.Regexp(t, `"files": the target refuses the \d+ bytes at offset 1: raise log.reserve`, problem)
+	a.produce("plain", 1)
+	awaitEqual(a, b, "plain")
+
+	must(a.Topic("files").Erase(t.Context(), 1))
+	awaitEqual(a, b, "files")
+	awaitState(t, m, "files", Copying)
+	require.NoError(t, stop())
+}
+
 func TestTheInboxCountsBytes(t *testing.T) {
 	for size, want := range map[int]int{256 << 10: readAheadMessages, 3 << 20: 2, readAheadBytes + 1: 1} {
 		testutil.Bubble(t, func(t *testing.T) {

@@ -60,6 +60,7 @@ func (s *session) survey(ctx context.Context) error {
 	case c.hasJobs() == (detail == nodev1.QueueDetail_QUEUE_DETAIL_PROGRESS): // a cluster has just changed its format
 		return errReplan
 	}
+	s.stopOversized(c)
 	c.hasChanges = detail == nodev1.QueueDetail_QUEUE_DETAIL_PAGES
 	// Store the stops first. Once the source drops the record that differs, no comparison can find the loss again.
 	stopRefusal, err := s.storeStops(ctx, c)
