@@ -38,7 +38,7 @@ func Explain(err error) error {
 		text = message + " (read with -from earliest, or run 'logd cursor rewind -to earliest')"
 	case len(st.Details()) > 0 || code == "Unknown":
 		text = message // the server has explained it
-	case code == "Unimplemented" && strings.Contains(message, "unknown method") && strings.Contains(message, "log.v1.Topics"):
+	case code == "Unimplemented" && strings.Contains(message, "unknown method") && isOfGrownService(message):
 		text = "the server's version is too old for this command: upgrade the nodes, then the proxies (" + message + ")"
 	case code == "Unimplemented" && strings.Contains(message, "log.v1.Topics"):
 		text = "the server's version has no topics: upgrade the nodes, then the proxies (" + message + ")"
@@ -104,3 +104,8 @@ func explainConnection(message string) string {
 // Code returns the name of err's gRPC status code, for people. Programs should use the error's reason, which package
 // apierr reads.
 func Code(err error) string { return status.Code(err).String() }
+
+// isOfGrownService reports whether a message names a service that older servers have, but without its newer methods.
+func isOfGrownService(message string) bool {
+	return strings.Contains(message, "log.v1.Topics") || strings.Contains(message, "log.v1.Groups")
+}
