@@ -389,6 +389,32 @@ func TestAWaitForTheRateCountsFromTheArrival(t *testing.T) {
 	}
 }
 
+// Five requests of this size exceed the inbox, so the proxy never catches up with the client.
+func TestASteadyBacklogDoesNotMakeRequestsOld(t *testing.T) {
+	withHoldProduceRig(t, func(t *testing.T, g *holdRig, _ *produceRig) {
+		const count, inFlight = 48, 5 // twelve seconds in all, of which each request waits little more than one
+		g.server.Relay.Rates.Set(throttle.Rates{Produce: 2 << 20})
+		g.server.Relay.Rates.ChargeProduced("local", 4<<20) // the burst
+		frame := framed(holdProduce(kafkabatch.Zeros(1, 512<<10), 1)[0])
+		client := g.connect()
+		sends := make(chan struct{}, inFlight)
+		defer close(sends)
+		go func() {
+			for range sends {
+				_, _ = client.Write(frame) // the reader notices an error
+			}
+		}()
+		for i := range count + inFlight {
+			if i >= inFlight {
+				require.NoError(t, client.produceError(), "request %d", i-inFlight)
+			}
+			if i < count {
+				sends <- struct{}{}
+			}
+		}
+	})
+}
+
 func TestALongOutageRefusesBatchesPromptly(t *testing.T) {
 	withHoldProduceRig(t, func(t *testing.T, g *holdRig, cluster *produceRig) {
 		hold := g.server.Relay.HoldTimeout

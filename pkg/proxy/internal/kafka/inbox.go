@@ -21,13 +21,16 @@ const (
 	// inboxCatchUp is how long reads must have waited for the client until its backlog counts as read. Reading what two
 	// sockets can buffer takes less.
 	inboxCatchUp = 50 * time.Millisecond
+	// socketsBytes is more than the sockets of a client and the proxy buffer while the proxy reads slowly.
+	socketsBytes = 12 << 20
 )
 
 // inbox reads a client's bytes, and knows when they have arrived, and whether the client has left.
 //
 // A socket tells neither while it has unread bytes. So whenever the connection's reader pauses, as for a rate or for an
-// earlier request, the inbox reads on. Once it is full, it cannot see when further bytes come. It then takes them all to
-// have come at that moment, until it has caught up with the client. So it may overstate a wait, but does not miss one.
+// earlier request, the inbox reads on. Once it is full, it cannot see when further bytes come. It then takes the next
+// socketsBytes to have come at that moment, until it has caught up with the client. The client cannot have sent later ones
+// yet. So the inbox may overstate a wait, but by no more than the time for those bytes, however long the backlog lasts.
 type inbox struct {
 	source io.Reader
 	onEnd  func()      // called when the client has left
@@ -46,8 +49,15 @@ type inbox struct {
 	memory  membudget.Reservation // for the size beyond membudget.SmallBytes
 	arrived time.Time             // of the bytes that Read has returned last
 
-	fullSince time.Time     // when it first lacked space; zero: it has caught up
-	starved   time.Duration // how long reads have waited since it last lacked space
+	position int64         // how many bytes it has read from source
+	stalls   []inboxStall  // oldest first; empty: it has caught up
+	starved  time.Duration // how long reads have waited since it last lacked space
+}
+
+// inboxStall is a moment at which the inbox lacked space.
+type inboxStall struct {
+	position int64
+	at       time.Time
 }
 
 type inboxPiece struct {
@@ -129,12 +139,16 @@ func (b *inbox) readSource(p []byte) (n int, arrived time.Time, err error) {
 	}
 	b.starved += now.Sub(began)
 	if b.starved >= inboxCatchUp {
-		b.fullSince = time.Time{}
+		b.stalls = nil
 	}
-	if b.fullSince.IsZero() {
+	for len(b.stalls) > 1 && b.position-b.stalls[1].position >= socketsBytes {
+		b.stalls = b.stalls[1:]
+	}
+	b.position += int64(n)
+	if len(b.stalls) == 0 {
 		return n, now, err
 	}
-	return n, b.fullSince, err
+	return n, b.stalls[0].at, err
 }
 
 // readAhead reads until the inbox is full, or Read has caught up with it. It drops an error, which the source repeats for Read.
@@ -163,8 +177,9 @@ func (b *inbox) readAhead() {
 
 func (b *inbox) noteFull() {
 	b.starved = 0
-	if b.fullSince.IsZero() {
-		b.fullSince = time.Now()
+	// The distance keeps the list short.
+	if len(b.stalls) == 0 || b.position-b.stalls[len(b.stalls)-1].position >= inboxMaxBytes/2 {
+		b.stalls = append(b.stalls, inboxStall{b.position, time.Now()})
 	}
 }
 
@@ -186,7 +201,7 @@ func (b *inbox) hasEnded() bool {
 func (b *inbox) mayHaveEnded() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.isEnded || !b.fullSince.IsZero()
+	return b.isEnded || len(b.stalls) > 0
 }
 
 func (b *inbox) hasMemory() bool {
