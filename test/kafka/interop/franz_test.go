@@ -27,21 +27,19 @@ type franzGap struct {
 var (
 	lacksShareGroups  = franzGap{"share groups", "SKIP", "does not support share groups"}
 	lacksOffsetsTopic = franzGap{"`__consumer_offsets`", "FAIL", "__consumer_offsets is not in metadata"}
-	lacksLargeRecords = franzGap{"records above 8 MiB", "FAIL", "_TOO_LARGE"}
 )
 
 var franzGaps = map[string]franzGap{
-	"TestTxnEtl":                                 {"transactions", "", "TRANSACTIONAL_ID_AUTHORIZATION_FAILED"},
-	"TestPooling":                                {"compressed fetches", "FAIL", "did not put decompress"},
-	"TestConsumeMaxDecompressBatchBytes":         lacksLargeRecords,
-	"TestIssueFetchLargerThanBrokerMaxReadBytes": lacksLargeRecords,
-	"TestConsumeRegex":                           lacksOffsetsTopic,
-	"Test848RegexBrokerResolves":                 lacksOffsetsTopic,
-	"TestConsumeRegexShareSkipsInternal":         lacksShareGroups,
-	"TestShareGroup":                             lacksShareGroups,
-	"TestShareGroupAckOnClose":                   lacksShareGroups,
-	"TestShareGroupETL":                          lacksShareGroups,
-	"TestShareGroupOffsetsAdmin":                 lacksShareGroups,
+	"TestTxnEtl":                         {"transactions", "", "TRANSACTIONAL_ID_AUTHORIZATION_FAILED"},
+	"TestPooling":                        {"compressed fetches", "FAIL", "did not put decompress"},
+	"TestConsumeMaxDecompressBatchBytes": {"size before compression", "FAIL", "_TOO_LARGE"},
+	"TestConsumeRegex":                   lacksOffsetsTopic,
+	"Test848RegexBrokerResolves":         lacksOffsetsTopic,
+	"TestConsumeRegexShareSkipsInternal": lacksShareGroups,
+	"TestShareGroup":                     lacksShareGroups,
+	"TestShareGroupAckOnClose":           lacksShareGroups,
+	"TestShareGroupETL":                  lacksShareGroups,
+	"TestShareGroupOffsetsAdmin":         lacksShareGroups,
 }
 
 func checkGuideListsFranzGaps(t *testing.T) {
