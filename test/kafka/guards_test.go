@@ -87,7 +87,14 @@ func TestATopicsGuardsRefuseWholeBatches(t *testing.T) {
 	c.createTopic("small", 1, "max.decompressed.message.bytes=1000")
 	require.NoError(t, produceBatch(conn, "small", kafkabatch.Zeros(5, 900).Compressed(kafkabatch.Gzip)))
 	require.NoError(t, produceBatch(conn, "small", kafkabatch.Zeros(1, 2000)), "nothing is decompressed")
-	err := produceBatch(conn, "small", kafkabatch.Zeros(1, 2000).Compressed(kafkabatch.Gzip))
+	// As Kafka encodes it, this record has 14 bytes besides its value.
+	sized := func(size int) kafkabatch.Batch {
+		r := kmsg.Record{Key: []byte("key"), Value: make([]byte, size-14), Headers: []kmsg.Header{{Key: "hd"}}}
+		return kafkabatch.New(r).Compressed(kafkabatch.Gzip)
+	}
+	require.NoError(t, produceBatch(conn, "small", sized(1000)))
+	err := produceBatch(conn, "small", sized(1001))
+	require.ErrorContains(t, err, "record 0 has 1001 bytes")
 	require.ErrorIs(t, err, kerr.InvalidRecord)
 	require.ErrorContains(t, err, "max.decompressed.message.bytes")
 }

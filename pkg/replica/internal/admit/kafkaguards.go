@@ -33,14 +33,19 @@ func (g kafkaGuards) check(group []record.Part) error {
 	now := time.Now().UnixMilli()
 	// An older proxy says neither the sent size nor the codec. In doubt the limit applies.
 	mayBeCompressed := group[0].Kafka.IsCompressed || group[0].Kafka.SentBytes == 0
+	limitsSize := mayBeCompressed && g.Decompressed != kafkaconf.NoGuards.Decompressed
+	first, _, _ := record.Cut(group[0].Records)
+	baseMillis := g.sentMillis(first)
 	index := 0
 	for i := range group {
 		for rest := group[i].Records; len(rest) > 0; index++ {
 			var rec []byte
 			rec, rest, _ = record.Cut(rest)
-			if mayBeCompressed && int64(len(rec)) > g.Decompressed {
-				return &record.InvalidError{Field: "records", Why: fmt.Sprintf("record %d has %d bytes after decompression, the limit is %d "+
-					"(the topic's max.decompressed.message.bytes); send smaller records, or raise that setting", index, len(rec), g.Decompressed)}
+			if limitsSize {
+				if size := sentRecordBytes(rec, index, g.sentMillis(rec)-baseMillis); int64(size) > g.Decompressed {
+					return &record.InvalidError{Field: "records", Why: fmt.Sprintf("record %d has %d bytes after decompression, the limit is %d "+
+						"(the topic's max.decompressed.message.bytes); send smaller records, or raise that setting", index, size, g.Decompressed)}
+				}
 			}
 			if why := g.judgeTime(record.TimestampField(rec), now); why != "" {
 				return &record.InvalidError{Field: kafkaerr.FieldTimestamp, Why: fmt.Sprintf("record %d %s; correct the producer's time, or raise that setting", index, why)}
@@ -48,6 +53,14 @@ func (g kafkaGuards) check(group []record.Part) error {
 		}
 	}
 	return nil
+}
+
+// sentMillis returns the timestamp that the client has given to a record, or -1 for none.
+func (g kafkaGuards) sentMillis(rec []byte) int64 {
+	if unixNano := record.TimestampField(rec); unixNano != g.stamp {
+		return unixNano / int64(time.Millisecond)
+	}
+	return -1
 }
 
 // judgeTime returns why a timestamp is out of bounds, or "". now is in milliseconds.
