@@ -13,6 +13,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/logd-io/logd/pkg/client"
 )
 
 // TestDifferential sends the same random calls to logd and to Apache Kafka, and fails at a difference that diffAccepted lacks.
@@ -23,7 +25,7 @@ import (
 //	LOGD_TEST_KAFKA_CALLS  the number of calls for each seed
 //
 // The broker needs node.id=1, log.retention.ms=-1 and group.initial.rebalance.delay.ms=0. It also needs a long
-// offsets.retention.check.interval.ms, since that check deletes empty groups.
+// offsets.retention.check.interval.ms, since that check deletes empty groups, and a short log.cleaner.backoff.ms.
 func TestDifferential(t *testing.T) {
 	broker := os.Getenv("LOGD_TEST_KAFKA")
 	if broker == "" {
@@ -39,7 +41,7 @@ func TestDifferential(t *testing.T) {
 		t.Run(strconv.Itoa(first+i), func(t *testing.T) {
 			d := &differ{
 				Rand: rand.New(rand.NewPCG(uint64(first+i), 0)), t: t, seed: first + i, prefix: fmt.Sprintf("diff-%08x-", rand.Uint32()),
-				kafka: newDiffSide(t, broker), logd: newDiffSide(t, proxies...), accepted: accepted,
+				kafka: newDiffSide(t, broker), logd: newDiffSide(t, proxies...), native: c.log, accepted: accepted,
 				sent: make(map[int16]bool), topics: make(map[string][]diffPartition), rebalances: make(map[string]*diffRebalance),
 				wasCompacted: make(map[string]bool),
 			}
@@ -47,8 +49,8 @@ func TestDifferential(t *testing.T) {
 		})
 	}
 	for _, rule := range diffAccepted {
-		if len(rule.lines) > 0 {
-			t.Logf("%6d  %s", accepted[rule.reason], rule.reason)
+		for _, pattern := range rule.lines {
+			t.Logf("%6d  %s: %s", accepted[pattern.String()], rule.reason, pattern)
 		}
 	}
 }
@@ -69,11 +71,12 @@ type differ struct {
 	seed        int
 	prefix      string // of all its topics and groups
 	kafka, logd *diffSide
+	native      *client.Client // for logd's counterparts of Kafka's tools and background work
 	served      []kmsg.ApiVersionsResponseApiKey
 
 	history  []string
 	sent     map[int16]bool
-	accepted map[string]int // by reason
+	accepted map[string]int // by pattern
 
 	topics       map[string][]diffPartition
 	wasCompacted map[string]bool           // by topic
@@ -96,7 +99,12 @@ func (d *differ) run(calls int) {
 		{3, d.describeConfigs}, {1, d.alterConfigs}, {3, d.incrementalAlterConfigs}, {1, d.describeBroker}, {2, d.reassign},
 		{10, d.inGroup(d.join)}, {8, d.inGroup(d.sync)}, {4, d.inGroup(d.heartbeat)}, {5, d.inGroup(d.leave)}, {9, d.inGroup(d.commit)},
 		{6, d.offsetFetch}, {2, d.offsetDelete}, {2, d.deleteGroups}, {2, d.listGroups}, {1, d.findCoordinator},
+		{3, d.inGroup(d.reset)},
 		{0, d.consumerGroup}, // once, since Kafka takes a second for each assignment
+		// These have their own topics and groups.
+		{0, d.smallSizeLimits}, {0, d.largeSizeLimits}, {0, d.decompressedLimits}, {0, d.timestampBounds}, {0, d.appendTimes},
+		{0, d.compaction}, {0, d.recreatedTopic}, {0, d.offsetsTopic}, {0, d.abandonedCommit}, {0, d.abandonedJoin},
+		{0, d.rareDifferences},
 	} {
 		step.run()
 		all = append(all, slices.Repeat([]func(){step.run}, step.weight)...)
@@ -175,10 +183,10 @@ func (d *differ) finish(c diffCall) kmsg.Response {
 	want, got := c.kafka.wait(), c.logd.wait()
 	d.history = append(d.history, fmt.Sprintf("%s %s\n    Kafka: %s", c.title, diffText(c.req), diffText(want)))
 	var unknown []string
-	for _, difference := range diffCompare(diffFlatten(d.prefix, c.req, want), diffFlatten(d.prefix, c.req, got)) {
+	for _, difference := range diffCompare(d.kafka.flatten(d.prefix, c.req, want), d.logd.flatten(d.prefix, c.req, got)) {
 		line := c.title + " " + difference
-		if reason := diffReason(line); reason != "" {
-			d.accepted[reason]++
+		if pattern := diffPatternOf(line); pattern != "" {
+			d.accepted[pattern]++
 		} else {
 			unknown = append(unknown, line)
 		}

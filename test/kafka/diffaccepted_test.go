@@ -1,6 +1,10 @@
 package kafka_test
 
-import "regexp"
+import (
+	"regexp"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
 
 type diffRule struct {
 	reason string
@@ -53,17 +57,21 @@ var diffAccepted = []diffRule{
 		`\(validate true\) \S+/TopicID kafka=id logd=zero$`),
 	accept("for a repeated batch, Kafka returns the records' time as that of the append",
 		`^Produce .*repeated.*/LogAppendTime kafka=\d+ logd=-1$`),
-	accept("logd stores records, not batches, so its size limit is for an uncompressed record",
-		`\(large batch\) \S+ kafka=10 logd=0$`, `\(large compressed record\) \S+ kafka=0 logd=10$`),
+	accept("logd stores records, not batches, so from the default upwards its size limit is for an uncompressed record",
+		`\((large batch|excess within the batch's header)\) \S+ kafka=10 logd=0$`, `\(large compressed record\) \S+ kafka=0 logd=10$`),
+	accept("a record has at most 8 MiB, so that a sidecar can read it, and a description shows the limit that applies",
+		`\(above 8 MiB\) \S+ kafka=0 logd=10$`, `max.message.bytes/Value kafka="10485760" logd="8388608"$`),
 	accept("retention counts from the append, so a future timestamp does no harm",
 		`\(future time\) \S+ kafka=32 logd=0$`),
+	accept("the proxy refuses a time after 2261, since only the leader knows whether the topic would replace it",
+		`\(replaced time in nanoseconds\) \S+/(ErrorCode kafka=0 logd=32|(BaseOffset|LogAppendTime) kafka=\d+ logd=-1)$`),
 	accept("logd serves a request whose flaw is in a field that it does not need",
 		`\((base offset|early zstd)\) \S+ kafka=(87|76) logd=0$`, `\(old version\) / kafka=absent`,
 		`^SyncGroup v5 \(no protocol\)`, `\(session epoch 3\) \S+ kafka=(70|absent) `),
 	accept("logd cannot store a header's name that is not UTF-8, or a negative epoch",
 		`\((binary header name|negative epoch)\) \S+ kafka=0 logd=87$`),
 	accept("logd names the cause where Kafka responds UNKNOWN_SERVER_ERROR",
-		`\((unknown|wrong) codec\) \S+ kafka=-1 logd=(76|87)$`),
+		`\((unknown|wrong) codec\) \S+ kafka=-1 logd=(76|87)$`, `^Fetch v13 \(zero id\) (/ErrorCode kafka=-1 logd=0|/Topics:[^/]+ kafka=absent logd=present)$`),
 	accept("a member shows its last assignment until it gets the next, even if a rebalance starts over",
 		`^DescribeGroups v\d \(\w+Rebalance\) \S+/MemberAssignment kafka="" `),
 	accept("a refused join repeats the request's member id, which clients ignore",
@@ -86,6 +94,11 @@ var diffAccepted = []diffRule{
 		`\(unknown group\) /ErrorCode kafka=69 logd=25$`, `^OffsetCommit v9 \(Dead\) \S+ kafka=69 logd=22$`),
 	accept("OffsetFetch ignores a member's epoch, which a concurrent heartbeat may raise",
 		`^OffsetFetch v9 \(later epoch\) \S+ kafka=(113|absent) `),
+	accept("a member whose client has closed the connection during its first join is removed, so that it delays no rebalance",
+		`\(abandoned join\) \S+/Members:m\d+ kafka=present logd=absent$`),
+	accept("offsets are in cursors, and an empty __consumer_offsets would mislead monitors",
+		`^Metadata .*:__consumer_offsets/(ErrorCode kafka=0 logd=3$|IsInternal |Partitions:\d+ kafka=present|TopicID )`,
+		`^CreateTopics .*:__consumer_offsets/ErrorCode kafka=36 logd=44$`, `^Produce .*:__consumer_offsets/\S+ kafka=17 logd=3$`),
 
 	// After these the states would differ, so the steps avoid them.
 	accept("an unknown producer's batch cannot overtake a refused one of its connection (KF3)"),
@@ -100,6 +113,25 @@ var diffAccepted = []diffRule{
 	accept("logd has no transactions, no empty cleanup.policy, and no group with an empty id"),
 }
 
+// rareDifferences provokes the accepted differences that random calls seldom reach, so that the test's counts show an outdated rule.
+func (d *differ) rareDifferences() {
+	spelt := topicToCreate(d.prefix+"validated", 1, "min.insync.replicas=2", "min.cleanable.dirty.ratio=1", "unclean.leader.election.enable=FALSE")
+	spelt.ReplicationFactor = -1
+	d.call(&kmsg.CreateTopicsRequest{Version: 7, TimeoutMillis: diffTimeout, ValidateOnly: true, Topics: []kmsg.CreateTopicsRequestTopic{spelt}}, "validate true")
+	d.withTopic("lifted", 1, []string{"retention.bytes=1000000000"}, func(topic string) {
+		d.configure(topic, "retention.bytes=-1")
+		d.call(&kmsg.DescribeConfigsRequest{Version: 4, Resources: []kmsg.DescribeConfigsRequestResource{
+			{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic},
+		}})
+		d.call(consumerCommit(&consumerBeat{Group: d.prefix + "missing", MemberID: diffStranger, MemberEpoch: 1}, topic, 0), "Dead")
+	})
+	d.withTopic("uncompacted", 1, []string{"cleanup.policy=compact"}, func(topic string) {
+		d.configure(topic, "cleanup.policy=delete")
+		grown := []kmsg.CreatePartitionsRequestTopic{{Topic: topic, Count: 2}}
+		d.call(&kmsg.CreatePartitionsRequest{Version: 3, TimeoutMillis: diffTimeout, ValidateOnly: true, Topics: grown}, "formerly compacted")
+	})
+}
+
 func accept(reason string, patterns ...string) diffRule {
 	rule := diffRule{reason: reason}
 	for _, pattern := range patterns {
@@ -108,12 +140,12 @@ func accept(reason string, patterns ...string) diffRule {
 	return rule
 }
 
-// diffReason returns why a difference is accepted, or "".
-func diffReason(line string) string {
+// diffPatternOf returns the pattern that accepts a difference, or "".
+func diffPatternOf(line string) string {
 	for _, rule := range diffAccepted {
 		for _, pattern := range rule.lines {
 			if pattern.MatchString(line) {
-				return rule.reason
+				return pattern.String()
 			}
 		}
 	}

@@ -16,6 +16,9 @@ const (
 	diffTimeSpan   = 500     // of the records, in milliseconds
 )
 
+// The special timestamps of ListOffsets.
+const diffLatest, diffEarliest, diffMaxTimestamp = -1, -2, -3
+
 type diffPartition struct {
 	start, end int64
 	batches    [2][]kafkabatch.Batch // those that each producer has appended
@@ -47,7 +50,7 @@ func (d *differ) payload() []byte {
 	return oneOf(d, text, text, text, text, bytes.Repeat(text, 50), []byte{0, 0xff}, []byte{}, nil)
 }
 
-func (d *differ) batch(version int16) kafkabatch.Batch {
+func (d *differ) plainBatch() kafkabatch.Batch {
 	records := make([]kmsg.Record, 1+d.IntN(4))
 	first := d.Int64N(diffTimeSpan)
 	var highest int64
@@ -69,6 +72,12 @@ func (d *differ) batch(version int16) kafkabatch.Batch {
 	b := kafkabatch.New(records...)
 	b.FirstTimestamp = d.firstTime + first
 	b.MaxTimestamp = b.FirstTimestamp + highest
+	return b
+}
+
+// batch has any codec that the version of Produce allows.
+func (d *differ) batch(version int16) kafkabatch.Batch {
+	b := d.plainBatch()
 	codec := oneOf(d, kafkabatch.Codecs...)
 	if codec.ID == kafkabatch.Zstd.ID && version < 7 {
 		return b
@@ -197,13 +206,13 @@ func (d *differ) initProducerID() {
 
 func (d *differ) fetch() {
 	req := kmsg.NewPtrFetchRequest()
-	req.Version = min(d.version(kmsg.Fetch), 12) // later versions need the ids of topics, which differ between the sides
+	req.Version = oneOf(d, d.version(kmsg.Fetch), d.version(kmsg.Fetch), 13)
 	req.IsolationLevel = oneOf[int8](d, 0, 1)
 	req.MinBytes = oneOf[int32](d, 0, 1, diffFetchBytes)
 	req.MaxWaitMillis = mostly[int32](d, 0, 5)
 	req.SessionEpoch = mostly[int32](d, -1, 0, 0, 3)
 	for _, name := range d.someTopics() {
-		topic := kmsg.FetchRequestTopic{Topic: name}
+		topic := kmsg.FetchRequestTopic{Topic: name, TopicID: diffByID}
 		for _, index := range d.somePartitions(name) {
 			p := kmsg.NewFetchRequestTopicPartition()
 			p.Partition = index
@@ -213,22 +222,38 @@ func (d *differ) fetch() {
 		}
 		req.Topics = append(req.Topics, topic)
 	}
+	req.Topics[0].TopicID = mostly(d, diffByID, diffByFormerID)
 	if only := req.Topics[0].Partitions; len(req.Topics) == 1 && len(only) == 1 && d.oneIn(3) {
 		*oneOf(d, &req.MaxBytes, &only[0].PartitionMaxBytes) = oneOf[int32](d, 0, 1, 100)
 	}
 	d.call(req, fmt.Sprint("session epoch ", req.SessionEpoch))
 }
 
+// diffFetch returns a request by id that does not wait.
+func diffFetch(topic string, offset int64, partitions ...int32) *kmsg.FetchRequest {
+	req := fetchRequest(topic, offset, partitions...)
+	req.Version = 13
+	req.MaxWaitMillis = 0
+	req.Topics[0].TopicID = diffByID
+	return req
+}
+
+// diffSearch returns a request for the offset at a time, or with a negative one for an edge.
+func diffSearch(topic string, partition int32, at int64) *kmsg.ListOffsetsRequest {
+	return &kmsg.ListOffsetsRequest{Version: 7, ReplicaID: -1, Topics: []kmsg.ListOffsetsRequestTopic{
+		{Topic: topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{{Partition: partition, CurrentLeaderEpoch: -1, Timestamp: at}}},
+	}}
+}
+
 func (d *differ) listOffsets() {
-	const latest, earliest, maxTimestamp = -1, -2, -3
 	req := &kmsg.ListOffsetsRequest{Version: d.version(kmsg.ListOffsets), ReplicaID: -1, IsolationLevel: oneOf[int8](d, 0, 1)}
 	var notes []string
 	for _, name := range d.someTopics() {
 		topic := kmsg.ListOffsetsRequestTopic{Topic: name}
 		for _, index := range d.somePartitions(name) {
 			within := d.firstTime + d.Int64N(diffTimeSpan)
-			at := mostly(d, oneOf(d, latest, earliest, maxTimestamp, within, within, within), -4, -5, -6, 0, math.MaxInt64)
-			if at == maxTimestamp && req.Version >= 7 && d.partition(name, index).start > 0 {
+			at := mostly(d, oneOf(d, diffLatest, diffEarliest, diffMaxTimestamp, within, within, within), -4, -5, -6, 0, math.MaxInt64)
+			if at == diffMaxTimestamp && req.Version >= 7 && d.partition(name, index).start > 0 {
 				notes = []string{"max-timestamp after a trim"}
 			}
 			for range mostly(d, 1, 1, 2) {

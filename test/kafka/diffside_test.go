@@ -2,6 +2,7 @@ package kafka_test
 
 import (
 	"cmp"
+	"crypto/sha256"
 	"fmt"
 	"maps"
 	"os"
@@ -9,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -25,12 +27,13 @@ type diffSide struct {
 	turn    int
 	idle    map[string][]*rawConn
 
-	members  []string            // the id of m0, m1 and so on
-	topicIDs map[string][16]byte // the last id of each name
+	members     []string              // the id of m0, m1 and so on
+	topicIDs    map[string][][16]byte // the ids that each name has had, from the last to the first
+	appendTimes []int64               // the time of diffAppendTime(0), diffAppendTime(1) and so on
 }
 
 func newDiffSide(t *testing.T, brokers ...string) *diffSide {
-	return &diffSide{t: t, brokers: brokers, idle: make(map[string][]*rawConn), topicIDs: make(map[string][16]byte)}
+	return &diffSide{t: t, brokers: brokers, idle: make(map[string][]*rawConn), topicIDs: make(map[string][][16]byte)}
 }
 
 // diffReply is an awaited response. It has a connection to itself, since joins and syncs wait for other calls.
@@ -39,6 +42,7 @@ type diffReply struct {
 	broker string
 	conn   *rawConn
 	req    kmsg.Request
+	sentAt time.Time
 	frame  chan []byte
 	err    error
 }
@@ -47,7 +51,7 @@ func (s *diffSide) ask(req kmsg.Request) kmsg.Response { return s.send(req).wait
 
 func (s *diffSide) send(req kmsg.Request) *diffReply {
 	s.turn++
-	r := &diffReply{side: s, broker: s.brokers[s.turn%len(s.brokers)], req: req, frame: make(chan []byte, 1)}
+	r := &diffReply{side: s, broker: s.brokers[s.turn%len(s.brokers)], req: req, sentAt: time.Now(), frame: make(chan []byte, 1)}
 	if idle := s.idle[r.broker]; len(idle) > 0 {
 		r.conn = idle[0]
 		s.idle[r.broker] = idle[1:]
@@ -91,21 +95,89 @@ func (r *diffReply) wait() kmsg.Response {
 	resp := r.req.ResponseKind()
 	require.NoError(s.t, resp.ReadFrom(frame))
 	diffRenameMembers(reflect.ValueOf(resp).Elem(), s.aliasOf)
-	if metadata, ok := resp.(*kmsg.MetadataResponse); ok && metadata.Version >= 10 {
-		for _, topic := range metadata.Topics {
-			if topic.ErrorCode == 0 {
-				s.topicIDs[*topic.Topic] = topic.TopicID
+	switch resp := resp.(type) {
+	case *kmsg.MetadataResponse:
+		s.noteTopicIDs(resp)
+	case *kmsg.FetchResponse:
+		s.nameTopics(r.req.(*kmsg.FetchRequest), resp)
+	case *kmsg.ProduceResponse:
+		s.aliasAppendTimes(resp, r.sentAt)
+	case *kmsg.ListOffsetsResponse:
+		for _, topic := range resp.Topics {
+			for i, p := range topic.Partitions {
+				topic.Partitions[i].Timestamp = s.aliasOfTime(p.Timestamp)
 			}
 		}
 	}
 	return resp
 }
 
+func (s *diffSide) noteTopicIDs(resp *kmsg.MetadataResponse) {
+	for _, topic := range resp.Topics {
+		if resp.Version >= 10 && topic.ErrorCode == 0 && !slices.Contains(s.topicIDs[*topic.Topic], topic.TopicID) {
+			s.topicIDs[*topic.Topic] = slices.Insert(s.topicIDs[*topic.Topic], 0, topic.TopicID)
+		}
+	}
+}
+
+// nameTopics gives each topic that was fetched by id the name that it has in the request.
+func (s *diffSide) nameTopics(req *kmsg.FetchRequest, resp *kmsg.FetchResponse) {
+	for i := range resp.Topics {
+		for _, asked := range req.Topics {
+			if req.Version >= 13 && resp.Topics[i].TopicID == s.topicID(asked.Topic, asked.TopicID) {
+				resp.Topics[i].Topic = asked.Topic
+			}
+		}
+	}
+}
+
+// diffAppendTime is the alias of the nth time that a side has given to a batch. One more stands for a millisecond later.
+func diffAppendTime(n int) int64 { return 5e12 + 2*int64(n) }
+
+// aliasAppendTimes gives a new alias only to a time within the call, so that any other time shows as a difference.
+func (s *diffSide) aliasAppendTimes(resp *kmsg.ProduceResponse, sentAt time.Time) {
+	for _, topic := range resp.Topics {
+		for i, p := range topic.Partitions {
+			if p.LogAppendTime >= sentAt.UnixMilli() && p.LogAppendTime <= time.Now().UnixMilli() {
+				s.appendTimes = append(s.appendTimes, p.LogAppendTime)
+			}
+			topic.Partitions[i].LogAppendTime = s.aliasOfTime(p.LogAppendTime)
+		}
+	}
+}
+
+func (s *diffSide) aliasOfTime(millis int64) int64 {
+	if n := slices.Index(s.appendTimes, millis); n >= 0 {
+		return diffAppendTime(n)
+	}
+	return millis
+}
+
+func (s *diffSide) timeOf(alias int64) int64 {
+	if alias < diffAppendTime(0) || alias >= diffAppendTime(len(s.appendTimes)) {
+		return alias
+	}
+	return s.appendTimes[(alias-diffAppendTime(0))/2] + alias%2
+}
+
 // diffStranger is a member id that no side has given out. The ids that clients choose begin with it.
 const diffStranger = "stranger"
 
-// diffByID, beside a topic's name in Metadata, stands for that topic's last id.
-var diffByID = [16]byte{1}
+// Beside a topic's name in Metadata or Fetch, these stand for that topic's last id, and for the one before.
+var diffByID, diffByFormerID = [16]byte{1}, [16]byte{2}
+
+// topicID resolves an alias. If the name has had no such id, it returns one that no side has given out.
+func (s *diffSide) topicID(name string, alias [16]byte) [16]byte {
+	age := slices.Index([][16]byte{diffByID, diffByFormerID}, alias)
+	if age < 0 {
+		return alias
+	}
+	if age < len(s.topicIDs[name]) {
+		return s.topicIDs[name][age]
+	}
+	sum := sha256.Sum256([]byte(name))
+	return [16]byte(sum[:])
+}
 
 func (s *diffSide) aliasOf(id string) string {
 	if id == "" || strings.HasPrefix(id, diffStranger) {
@@ -130,10 +202,21 @@ func (s *diffSide) withOwnIDs(req kmsg.Request) kmsg.Request {
 	own.SetVersion(req.GetVersion())
 	require.NoError(s.t, own.ReadFrom(req.AppendTo(nil)))
 	diffRenameMembers(reflect.ValueOf(own).Elem(), s.idOf)
-	if metadata, ok := own.(*kmsg.MetadataRequest); ok {
-		for i, topic := range metadata.Topics {
+	switch own := own.(type) {
+	case *kmsg.MetadataRequest:
+		for i, topic := range own.Topics {
 			if topic.TopicID == diffByID {
-				metadata.Topics[i] = kmsg.MetadataRequestTopic{TopicID: cmp.Or(s.topicIDs[*topic.Topic], diffByID)}
+				own.Topics[i] = kmsg.MetadataRequestTopic{TopicID: s.topicID(*topic.Topic, diffByID)}
+			}
+		}
+	case *kmsg.FetchRequest:
+		for i, topic := range req.(*kmsg.FetchRequest).Topics {
+			own.Topics[i].TopicID = s.topicID(topic.Topic, topic.TopicID)
+		}
+	case *kmsg.ListOffsetsRequest:
+		for _, topic := range own.Topics {
+			for i, p := range topic.Partitions {
+				topic.Partitions[i].Timestamp = s.timeOf(p.Timestamp)
 			}
 		}
 	}
@@ -160,7 +243,7 @@ func diffIsList(v reflect.Value) bool {
 // diffFields is a normalized response: values by paths like /Topics:t0/Partitions:1/ErrorCode. Lists lose their order.
 type diffFields map[string]string
 
-func diffFlatten(prefix string, req kmsg.Request, resp kmsg.Response) diffFields {
+func (s *diffSide) flatten(prefix string, req kmsg.Request, resp kmsg.Response) diffFields {
 	fields := make(diffFields)
 	// Lists of everything include the names of other tests.
 	switch resp := resp.(type) {
@@ -168,21 +251,21 @@ func diffFlatten(prefix string, req kmsg.Request, resp kmsg.Response) diffFields
 		return fields
 	case *kmsg.MetadataResponse:
 		resp.Topics = slices.DeleteFunc(resp.Topics, func(t kmsg.MetadataResponseTopic) bool {
-			return t.ErrorCode == 0 && !strings.HasPrefix(*t.Topic, prefix)
+			return len(req.(*kmsg.MetadataRequest).Topics) == 0 && !strings.HasPrefix(*t.Topic, prefix)
 		})
 	case *kmsg.ListGroupsResponse:
 		resp.Groups = slices.DeleteFunc(resp.Groups, func(g kmsg.ListGroupsResponseGroup) bool { return !strings.HasPrefix(g.Group, prefix) })
 	case *kmsg.ConsumerGroupDescribeResponse:
 		diffSortConsumers(resp)
 	case *kmsg.FetchResponse:
-		diffDecodeBatches(req.(*kmsg.FetchRequest), resp)
+		s.decodeBatches(req.(*kmsg.FetchRequest), resp)
 	}
 	fields.addStruct("", reflect.ValueOf(resp).Elem())
 	return fields
 }
 
-// diffDecodeBatches replaces batches with the records that a consumer gets. A tight limit guarantees only the first.
-func diffDecodeBatches(req *kmsg.FetchRequest, resp *kmsg.FetchResponse) {
+// decodeBatches replaces batches with the records that a consumer gets. A tight limit guarantees only the first.
+func (s *diffSide) decodeBatches(req *kmsg.FetchRequest, resp *kmsg.FetchResponse) {
 	for _, topic := range resp.Topics {
 		asked := req.Topics[slices.IndexFunc(req.Topics, func(t kmsg.FetchRequestTopic) bool { return t.Topic == topic.Topic })].Partitions
 		for i := range topic.Partitions {
@@ -195,7 +278,7 @@ func diffDecodeBatches(req *kmsg.FetchRequest, resp *kmsg.FetchResponse) {
 			p.RecordBatches = fmt.Append(nil, got.Err)
 			for _, r := range got.Records {
 				p.RecordBatches = fmt.Appendf(p.RecordBatches, " %d@%d/%d %s=%s",
-					r.Offset, r.Timestamp.UnixMilli(), r.Attrs.TimestampType(), diffValue(r.Key), diffValue(r.Value))
+					r.Offset, s.aliasOfTime(r.Timestamp.UnixMilli()), r.Attrs.TimestampType(), diffValue(r.Key), diffValue(diffShorten(r.Value)))
 				for _, h := range r.Headers {
 					p.RecordBatches = fmt.Appendf(p.RecordBatches, ",%q:%s", h.Key, diffValue(h.Value))
 				}
@@ -205,6 +288,14 @@ func diffDecodeBatches(req *kmsg.FetchRequest, resp *kmsg.FetchResponse) {
 			}
 		}
 	}
+}
+
+// diffShorten replaces a large value with its size and its hash.
+func diffShorten(value []byte) []byte {
+	if len(value) < 1000 {
+		return value
+	}
+	return fmt.Appendf(nil, "%d bytes %x", len(value), sha256.Sum256(value))
 }
 
 func (f diffFields) addStruct(path string, message reflect.Value) {

@@ -8,6 +8,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/logd-io/logd/internal/testutil/kafkabatch"
 )
 
 func (d *differ) scratchTopic() string { return d.prefix + "scratch" }
@@ -72,6 +74,60 @@ func (d *differ) settle() {
 		}
 		d.wasCompacted[name] = d.wasCompacted[name] || d.isCompacted(name)
 		d.topics[name] = append(d.topics[name], make([]diffPartition, len(topic.Partitions)-len(d.topics[name]))...)
+	}
+}
+
+// withTopic runs a scenario in a new topic, which no other step uses. Each setting is name=value.
+func (d *differ) withTopic(name string, partitions int32, settings []string, scenario func(topic string)) {
+	topic := topicToCreate(d.prefix+name, partitions, settings...)
+	topic.ReplicationFactor = 1
+	created := d.call(&kmsg.CreateTopicsRequest{Version: 7, TimeoutMillis: diffTimeout, Topics: []kmsg.CreateTopicsRequestTopic{topic}})
+	if created.(*kmsg.CreateTopicsResponse).Topics[0].ErrorCode != 0 {
+		d.fail("both sides refuse the topic")
+	}
+	d.settle()
+	d.call(&kmsg.MetadataRequest{Version: 12, Topics: []kmsg.MetadataRequestTopic{{Topic: &topic.Topic}}}) // each side notes its id
+	scenario(topic.Topic)
+	d.call(&kmsg.DeleteTopicsRequest{Version: 5, TimeoutMillis: diffTimeout, TopicNames: []string{topic.Topic}})
+	d.settle()
+}
+
+// configure sets each name=value, and deletes each bare name.
+func (d *differ) configure(topic string, settings ...string) {
+	if d.call(topicEdits(topic, settings...)).(*kmsg.IncrementalAlterConfigsResponse).Resources[0].ErrorCode != 0 {
+		d.fail("both sides refuse the settings")
+	}
+	d.settle()
+}
+
+// recreatedTopic fetches by each kind of id before a topic's deletion, after it, and once the name has a new topic.
+func (d *differ) recreatedTopic() {
+	fetchByEachID := func(topic string) {
+		req := diffFetch(topic, 1, 0, 1)
+		d.call(req)
+		req.Topics[0].TopicID = diffByFormerID
+		d.call(req)
+		req.Topics[0].TopicID = [16]byte{}
+		d.call(req, "zero id")
+	}
+	for _, value := range []string{"old", "new"} {
+		d.withTopic("recreated", 1, nil, func(topic string) {
+			d.call(kafkabatch.Request(topic, kafkabatch.Of(value, value)))
+			fetchByEachID(topic)
+		})
+		fetchByEachID(d.prefix + "recreated")
+	}
+}
+
+// offsetsTopic asks for the topic in which Kafka keeps the commits. No call may create it in logd.
+func (d *differ) offsetsTopic() {
+	const name = "__consumer_offsets"
+	find := &kmsg.MetadataRequest{Version: 12, AllowAutoTopicCreation: true, Topics: []kmsg.MetadataRequestTopic{{Topic: new(name)}}}
+	d.call(find)
+	d.call(&kmsg.CreateTopicsRequest{Version: 7, TimeoutMillis: diffTimeout, Topics: []kmsg.CreateTopicsRequestTopic{topicToCreate(name, 1)}})
+	d.call(kafkabatch.Request(name, kafkabatch.Of("v")))
+	if d.logd.ask(find).(*kmsg.MetadataResponse).Topics[0].ErrorCode == 0 {
+		d.fail("logd has created " + name)
 	}
 }
 
