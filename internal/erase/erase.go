@@ -145,7 +145,8 @@ func (p *partitionPlan) run(ctx context.Context) error {
 		}
 	}
 	named := p.selection.Offsets
-	for len(named) > 0 || slices.ContainsFunc(p.topics, func(t *topic) bool { return len(t.pending) > 0 }) {
+	hasWork := func(t *topic) bool { return len(t.pending) > 0 || p.hasStuckTombstone(t) }
+	for len(named) > 0 || slices.ContainsFunc(p.topics, hasWork) {
 		// A record goes only after those that it identifies: redriven records first, then letters, then the named ones.
 		// In another order, the retry of an interrupted erasure could no longer recognise the copies.
 		order := slices.Clone(p.topics)

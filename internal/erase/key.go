@@ -18,6 +18,7 @@ type keyState struct {
 	tombstoneEnd uint64  // the offset after the newest tombstone
 	tombstones   []Range // all of them, not joined yet
 	refusal      error   // why the topic has taken no tombstone
+	hasAsked     bool    // the erasure has asked the topic to take a tombstone
 }
 
 func (k *keyState) noteTombstone(offset uint64) {
@@ -30,6 +31,13 @@ func (t *topic) hasKeys() bool { return t.info.GetKeys() != logv1.KeyMode_KEY_MO
 // needsTombstone is false for a key that is absent or deleted: a tombstone would only store it for longer.
 func (t *topic) needsTombstone() bool {
 	return t.hasKeys() && t.key.recordEnd > max(t.key.tombstoneEnd, t.info.GetLowest())
+}
+
+// hasStuckTombstone reports whether the key is deleted, but its tombstone would stay until the partition gets another record.
+// A second tombstone is such a record, and both then expire.
+func (p *partitionPlan) hasStuckTombstone(t *topic) bool {
+	mayAppend := !t.key.hasAsked && p.selection.Ends == nil
+	return mayAppend && t.key.tombstoneEnd > 0 && t.info.GetTombstonesAwaitRecord()
 }
 
 // searchKey looks at the key's records that are new to the plan.
@@ -51,9 +59,11 @@ func (p *partitionPlan) searchKey(ctx context.Context, level int) error {
 // deleteKey appends a tombstone if t needs one. A mirror's target gets its tombstones from the source. A topic that is sealed,
 // a copy, or short of space refuses it. Its values are erased all the same.
 func (p *partitionPlan) deleteKey(ctx context.Context, t *topic) error {
-	if !t.needsTombstone() || p.selection.Ends != nil {
+	isNeeded := t.needsTombstone() || p.hasStuckTombstone(t)
+	if !isNeeded || p.selection.Ends != nil {
 		return nil
 	}
+	t.key.hasAsked = true
 	attempt := func(ctx context.Context, req *logv1.EraseRequest, _ ...grpc.CallOption) (*logv1.EraseResponse, error) {
 		resp, err := p.cluster.topics().Erase(ctx, req)
 		if info, _ := apierr.From(err); info.Reason == apierr.ReasonInvalid || info.Metadata[apierr.KeyDisk] != "" || info.Metadata[apierr.KeyLimit] == "retain_size" {

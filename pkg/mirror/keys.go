@@ -16,6 +16,26 @@ func keysOf(t *nodev1.MirrorTopic) entry.SourceKeys {
 	}
 }
 
+// tombstonesOf returns the offsets for the tombstones of format 5. They are zero if the target cannot store them.
+func (c *comparison) tombstonesOf(t *nodev1.MirrorTopic) entry.SourceTombstones {
+	if c.target.GetFormat() < entry.Format5 {
+		return entry.SourceTombstones{}
+	}
+	k := t.GetCompaction()
+	return entry.SourceTombstones{
+		NullsEnd: record.Offset(k.GetNullsEnd()), MinHorizon: record.Offset(k.GetMinHorizon()), ErasedEnd: record.Offset(k.GetErasedEnd()),
+	}
+}
+
+// hasOutdatedTombstones reports whether a binding would change the copy's tombstones. It takes no offset beyond its records.
+func (c *comparison) hasOutdatedTombstones(p *pair) bool {
+	source := c.tombstonesOf(p.source)
+	target := c.tombstonesOf(p.target)
+	next := record.Offset(p.target.GetNext())
+	lacksErasure := target.ErasedEnd < source.ErasedEnd && source.ErasedEnd <= next
+	return lacksErasure || target.NullsEnd < min(source.NullsEnd, next) || target.MinHorizon < source.MinHorizon
+}
+
 // clean returns the Origin.Clean that the copy has after this survey.
 func (p *pair) clean() uint64 {
 	isEmpty := p.mustSkip || p.target == nil || p.target.GetEmpty()

@@ -345,7 +345,8 @@ func (c *comparison) isBindingNeeded(p *pair) bool {
 	}
 	o := p.target.GetOrigin()
 	hasOutdatedSettings := c.configOf(p.source) != apiconf.FromNode(o) || p.hasOutdatedAppendOnlyFrom() || c.hasOutdatedKafkaSettings(p)
-	return p.source.GetNext() > o.GetSeen() || p.hasOutdatedKeys() || hasOutdatedSettings || p.awaitsGrowth()
+	hasOutdatedKeys := p.hasOutdatedKeys() || c.hasOutdatedTombstones(p)
+	return p.source.GetNext() > o.GetSeen() || hasOutdatedKeys || hasOutdatedSettings || p.awaitsGrowth()
 }
 
 func (c *comparison) binding(p *pair) entry.Binding {
@@ -355,5 +356,6 @@ func (c *comparison) binding(p *pair) entry.Binding {
 		Name: p.name, SourceID: p.source.GetId(), TargetID: p.target.GetId(),
 		First: record.Offset(p.next), Seen: record.Offset(p.source.GetNext()), Config: c.configOf(p.source), Keys: keys,
 		AppendOnlyFrom: record.Offset(p.source.GetAppendOnlyFrom()), KafkaSettings: c.kafkaSettingsOf(p.source),
+		Tombstones: c.tombstonesOf(p.source),
 	}
 }

@@ -31,16 +31,20 @@ func nullPart(key string, condition *record.KeyCondition) record.Part {
 	return record.Part{Topic: "users", Count: 1, Records: replica.Framed(keyedRecord(key, "") + "\xe0\x7f\x01"), If: condition}
 }
 
-// write appends a value for a key like "ann", a null value for "ann=", and a tombstone for "-ann".
+// usersPart returns a value for a key like "ann", a null value for "ann=", and a tombstone for "-ann".
+func usersPart(key string) record.Part {
+	if name, isNull := strings.CutSuffix(key, "="); isNull {
+		return nullPart(name, nil)
+	}
+	if name, isDeletion := strings.CutPrefix(key, "-"); isDeletion {
+		return keyedPart("users", name, "", nil)
+	}
+	return keyedPart("users", key, "v", nil)
+}
+
 func (c compactedCluster) write(keys ...string) {
 	for _, key := range keys {
-		part := keyedPart("users", key, "v", nil)
-		if name, isNull := strings.CutSuffix(key, "="); isNull {
-			part = nullPart(name, nil)
-		} else if name, isDeletion := strings.CutPrefix(key, "-"); isDeletion {
-			part = keyedPart("users", name, "", nil)
-		}
-		_, err := c.appendGroup(part)
+		_, err := c.appendGroup(usersPart(key))
 		require.NoError(c.t, err)
 	}
 }

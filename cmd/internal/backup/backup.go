@@ -199,6 +199,8 @@ func exportTopic(t *nodev1.BackupTopic) export.Topic {
 		DoubtfulBefore: record.Offset(t.GetDoubtfulBefore()),
 		KafkaSettings:  record.KafkaSettings(t.GetKafkaSettings()),
 		LargestPart:    t.GetLargestPart(),
+
+		EndsWithErasedKey: t.GetEndsWithErasedKey(),
 	}
 }
 

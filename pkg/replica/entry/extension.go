@@ -33,10 +33,12 @@ const (
 	LargeExtension Extension = "a record above 1 MiB"
 	// appendTimeExtension is a value that older nodes and mirrors would drop from a topic's Kafka settings.
 	appendTimeExtension Extension = "message.timestamp.type=LogAppendTime"
+	// TombstonesExtension tells a copy or an import which null values are tombstones, or that the last tombstone may expire.
+	TombstonesExtension Extension = "the tombstones of a compacted Kafka topic"
 )
 
 // format5Extensions lists the extensions that need format 5. All others need format 4.
-var format5Extensions = []Extension{LargeExtension, appendTimeExtension}
+var format5Extensions = []Extension{LargeExtension, appendTimeExtension, TombstonesExtension}
 
 // Format returns the oldest format that has x. For "", that is the format whose layouts the extensions add to.
 func (x Extension) Format() int {

@@ -56,6 +56,17 @@ func TestEverySettingOfFormat4MeetsTheGate(t *testing.T) {
 	})
 }
 
+func TestTheTombstonesOfABindingNeedFormat5(t *testing.T) {
+	for _, tombstones := range []entry.SourceTombstones{{NullsEnd: 1}, {MinHorizon: 1}, {ErasedEnd: 1}} {
+		bindings := []entry.Binding{{Name: "t", SourceID: 2, Tombstones: tombstones}}
+		c, err := entry.DecodeControl(entry.ChangeMirror(entry.MirrorChange{Op: entry.Bind, Peer: "0b7e3f0a-58c1-4d0e-9d55-3c1f6a2b9e47", Bindings: bindings}))
+		require.NoError(t, err)
+		require.Equal(t, bindings, c.Mirror.Bindings)
+		x, _ := c.Extension()
+		require.Equal(t, entry.Format5, x.Format())
+	}
+}
+
 func TestThePartsOfFormat4MeetTheGateUnlessRefused(t *testing.T) {
 	for _, p := range []record.Part{
 		{HasWriter: true},

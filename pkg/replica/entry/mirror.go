@@ -125,10 +125,15 @@ type Binding struct {
 
 	AppendOnlyFrom record.Offset        // in the source, if Config is append-only
 	KafkaSettings  record.KafkaSettings // in the source
+
+	Tombstones SourceTombstones // from format 5 on
 }
 
 // SourceKeys has the offsets of the source's manifest.Compaction that a copy needs. A zero changes nothing.
 type SourceKeys struct{ Clean, Horizon, Through, DoubtfulBefore record.Offset }
+
+// SourceTombstones has the offsets of the source's machine.Keys for the tombstones of format 5. A zero changes nothing.
+type SourceTombstones struct{ NullsEnd, MinHorizon, ErasedEnd record.Offset }
 
 // CopiedConsumer sets or removes a cursor or a queue of a copy.
 type CopiedConsumer struct {
@@ -199,6 +204,9 @@ func (c *MirrorChange) topicExtension() (_ Extension, topic string) {
 		b := &c.Bindings[i]
 		if b.AppendOnlyFrom != 0 {
 			found.note(appendOnlyExtension, b.Name)
+		}
+		if b.Tombstones != (SourceTombstones{}) {
+			found.note(TombstonesExtension, b.Name)
 		}
 		if b.Keys.DoubtfulBefore != 0 {
 			found.note(partitionsExtension, b.Name)

@@ -84,7 +84,8 @@ func (k *CopiedConsumer) check() error {
 // NeedsTables reports whether only format 3 has such a change.
 func (c *MirrorChange) NeedsTables() bool {
 	return c.Op >= Sync || slices.ContainsFunc(c.Bindings, func(b Binding) bool {
-		return b.Lowest != 0 || b.KafkaSettings != "" || b.Keys != SourceKeys{} || b.Config != LegacyTopicConfig(b.Config)
+		hasKeys := b.Keys != SourceKeys{} || b.Tombstones != SourceTombstones{}
+		return b.Lowest != 0 || b.KafkaSettings != "" || hasKeys || b.Config != LegacyTopicConfig(b.Config)
 	})
 }
 
@@ -104,6 +105,9 @@ func (b *Binding) fields(c *row.Codec) {
 	row.Int(c, 13, &b.AppendOnlyFrom)
 	c.String(14, (*string)(&b.KafkaSettings))
 	row.Int(c, 15, &b.Keys.DoubtfulBefore)
+	row.Int(c, 16, &b.Tombstones.NullsEnd)
+	row.Int(c, 17, &b.Tombstones.MinHorizon)
+	row.Int(c, 18, &b.Tombstones.ErasedEnd)
 }
 
 func (c *MirrorChange) fields(codec *row.Codec) {

@@ -25,10 +25,15 @@ type Topic struct {
 	KafkaSettings  record.KafkaSettings
 	DoubtfulBefore record.Offset // as in machine.PartitionKeys
 	LargestPart    uint32        // no batch of the export is larger; 0: none exceeds 1 MiB
+	// EndsWithErasedKey says that the last record is the tombstone of an erased key, which may expire although it is the last.
+	EndsWithErasedKey bool
 }
 
 // extension returns a feature of t that needs format 4 or 5.
 func (t *Topic) extension() entry.Extension {
+	if t.EndsWithErasedKey {
+		return entry.TombstonesExtension
+	}
 	return entry.Newest(entry.RowExtension(t.Name, t.Config, t.KafkaSettings), entry.SizeExtension(t.LargestPart))
 }
 
@@ -82,6 +87,7 @@ func Narrow(topics []Topic, from, to record.Offset) error {
 	if first < t.First || first > next || next > t.Next {
 		return fmt.Errorf("%s was asked for, but the log has [%d, %d)", requested, t.First, t.Next)
 	}
+	t.EndsWithErasedKey = t.EndsWithErasedKey && next == t.Next
 	t.First = first
 	t.Next = next
 	t.Floor = min(t.Floor, next)
@@ -149,6 +155,7 @@ func (t *Topic) fields(c *row.Codec) {
 	c.String(10, (*string)(&t.KafkaSettings))
 	row.Int(c, 11, &t.DoubtfulBefore)
 	row.Int(c, 12, &t.LargestPart)
+	c.Bool(13, &t.EndsWithErasedKey)
 }
 
 func appendTopic(b []byte, t Topic, v uint32) []byte {

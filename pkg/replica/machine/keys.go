@@ -182,7 +182,8 @@ func (s *topics) canCompact(topics []manifest.Compacted) bool {
 		// A swap from before the switch to format 4 would claim a pass that has spared the pinned records. An import claims none.
 		missesPins := t.Keys.CoversPins() && !c.CoversPins && c.PassedAt != 0
 		// The swap would claim a pass that has taken the new tombstones for values, and would restore the former age.
-		missesNulls := c.NullsSince != t.Keys.Nulls.Since
+		// A copy may also have got the MinHorizon of its source meanwhile.
+		missesNulls := c.NullsSince != t.Keys.Nulls.Since || c.MinHorizon < t.Keys.MinHorizon
 		return hasOtherMode || missesPins || missesNulls || !c.Follows(&t.Keys.Compaction, t.Next)
 	})
 }

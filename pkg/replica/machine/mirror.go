@@ -248,6 +248,7 @@ func (m *Machine) bind(link int, b *entry.Binding, skip bool) Verdict {
 	m.inheritConfig(t, b)
 	if t.HasKeys() {
 		t.inheritKeys(b.Keys)
+		m.inheritTombstones(t, b.Tombstones)
 	}
 	if skip {
 		return Accepted // the skip has happened, and the next binding reports the growth

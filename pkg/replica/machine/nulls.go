@@ -45,13 +45,15 @@ func (t *Topic) assumeNulls() {
 	}
 }
 
-// makeTombstones turns the existing null values of t into tombstones. manifest.Compaction explains minHorizon.
-func (m *Machine) makeTombstones(t *Topic, minHorizon record.Offset) {
+// makeTombstones turns the existing null values of t below end into tombstones. manifest.Compaction explains minHorizon.
+func (m *Machine) makeTombstones(t *Topic, end, minHorizon record.Offset) {
 	k := &t.Keys
-	if k.NullValueEnd <= k.Nulls.End {
+	end = min(end, k.NullValueEnd)
+	if end <= k.Nulls.End {
 		return
 	}
-	k.Nulls = manifest.Nulls{End: k.NullValueEnd, Since: m.Applied, From: k.Nulls.End}
+	m.topics.Changes++
+	k.Nulls = manifest.Nulls{End: end, Since: m.Applied, From: k.Nulls.End}
 	k.TombstoneEnd = max(k.TombstoneEnd, k.Nulls.End)
 	k.MinHorizon = max(k.MinHorizon, minHorizon)
 	// Readers get the whole tombstone_age for the new tombstones. So a pass is due, and the age begins when that ends.
@@ -64,7 +66,7 @@ func (m *Machine) makeTombstones(t *Topic, minHorizon record.Offset) {
 func (m *Machine) beginNewest(t *Topic) {
 	// With a history, the null values below the clean offset have deleted nothing. So a reader that holds this clean offset
 	// may have an older value, and only a horizon above it tells that reader of a missed tombstone (K2).
-	m.makeTombstones(t, t.Keys.Clean+1)
+	m.makeTombstones(t, t.Next, t.Keys.Clean+1)
 }
 
 // catchUpNulls makes tombstones of the null values that a topic has taken as values although it keeps only the newest record
@@ -72,7 +74,23 @@ func (m *Machine) beginNewest(t *Topic) {
 func (m *Machine) catchUpNulls(t *Topic) {
 	if t.Config.Keys == record.KeysNewest {
 		// They have replaced their keys' older records like any value, so the clean offsets of readers still hold.
-		m.makeTombstones(t, t.Keys.Horizon+1)
+		m.makeTombstones(t, t.Next, t.Keys.Horizon+1)
+	}
+}
+
+// inheritTombstones gives a copy the tombstones of its source. The settings alone do not tell them, since a mirror may miss
+// the whole time in which the source has kept only the newest records.
+//
+// Offsets that the copy has yet to reach wait for a later binding. After a promotion, they would belong to other records.
+func (m *Machine) inheritTombstones(t *Topic, source entry.SourceTombstones) {
+	k := &t.Keys
+	end := min(source.NullsEnd, t.Next)
+	m.makeTombstones(t, end, k.Clean+1)
+	k.Nulls.End = max(k.Nulls.End, end) // even without null values, or the mirror would repeat the binding for ever
+	// The copy and its cursors have clean offsets from the source, which may precede the new tombstones there (K2).
+	k.MinHorizon = max(k.MinHorizon, source.MinHorizon)
+	if source.ErasedEnd <= t.Next {
+		k.ErasedEnd = max(k.ErasedEnd, source.ErasedEnd)
 	}
 }
 
@@ -113,4 +131,18 @@ func (t *Topic) HorizonLimit(format int) record.Offset {
 		return t.Next - 1
 	}
 	return math.MaxUint64
+}
+
+// EndsWithErasedKey reports whether only an erasure lets the last record of t expire. A backup must say so, or the restored
+// topic would keep that key.
+func (t *Topic) EndsWithErasedKey() bool {
+	endsWithTombstone := t.Next > 0 && t.Keys.TombstoneEnd == t.Next
+	return endsWithTombstone && t.Config.Keys == record.KeysNewest && t.Keys.ErasedEnd == t.Next
+}
+
+// TombstonesAwaitRecord reports whether no tombstone of t can expire before a further append, because no horizon could reach
+// MinHorizon.
+func (t *Topic) TombstonesAwaitRecord(format int) bool {
+	highest := max(t.Keys.Horizon, min(t.Next, t.HorizonLimit(format)))
+	return highest < t.Keys.MinHorizon
 }

@@ -72,6 +72,16 @@ func (p *Compaction) HasPassed(offset, clean record.Offset) bool {
 	return p.Horizon > max(offset, clean)
 }
 
+// CleanForBackup returns the clean offset for a backup, which has no MinHorizon. Until the horizon has reached that, any
+// tombstone may be a former null value that a reader with the real clean offset has yet to apply. An import derives a new
+// MinHorizon from the result.
+func (p *Compaction) CleanForBackup() record.Offset {
+	if p.Horizon < p.MinHorizon {
+		return p.Horizon
+	}
+	return p.Clean
+}
+
 // Compacted is a topic in a swap. The swap's input, if any, loses the topic's records that are replaced or deleted below Through,
 // and its tombstones below Horizon. The packs that the output reuses lose nothing.
 type Compacted struct {

@@ -107,7 +107,7 @@ func (im Import) Run(from io.Reader) (out ImportResult, err error) {
 	}
 	err = runGuarded(func(fail func(error)) error {
 		return withStore(raftstore.Options{FS: im.FS, Dir: dir, SegmentBytes: im.SegmentBytes, OnFatal: fail}, func(s *raftstore.Store) error {
-			i := &importer{im: im, store: s, x: x, ages: ages, expired: out.Expired, filled: map[string]record.Offset{}, configs: map[string]record.TopicConfig{}}
+			i := &importer{im: im, store: s, x: x, ages: ages, expired: out.Expired, filled: map[string]record.Offset{}, topics: map[string]export.Topic{}}
 			return i.run(out.NodeID)
 		})
 	})
@@ -132,11 +132,11 @@ type importer struct {
 	result machine.Result // the result of one flush, reused
 	config raft.Configuration
 
-	ages    map[string]time.Duration      // by topic
-	expired map[string]uint64             // ImportResult.Expired
-	filled  map[string]record.Offset      // the next offset of each topic with pinned records
-	configs map[string]record.TopicConfig // by topic
-	newest  int64                         // the time of the last batch
+	ages    map[string]time.Duration // by topic
+	expired map[string]uint64        // ImportResult.Expired
+	filled  map[string]record.Offset // the next offset of each topic with pinned records
+	topics  map[string]export.Topic  // by name
+	newest  int64                    // the time of the last batch
 
 	data    []byte // batches of the entry being gathered
 	batches int
@@ -197,6 +197,10 @@ func (i *importer) restoreHorizons() error {
 			c.DoubtfulBefore = min(t.DoubtfulBefore, t.Next)
 			cleans = append(cleans, c)
 			c.Horizon = min(t.Horizon, c.Clean)
+			if c.Horizon > 0 && c.Horizon == c.Clean {
+				// The export may have former null values below its horizon; see CleanForBackup. They must not go unnoticed (K2).
+				c.MinHorizon = c.Horizon + 1
+			}
 			horizons = append(horizons, c)
 		}
 	}
@@ -289,7 +293,7 @@ func (i *importer) createTopics() error {
 		c := entry.TopicChange{
 			Op: entry.Create, Name: t.Name, ID: t.ID, Config: t.Config, KafkaSettings: t.KafkaSettings, First: t.First, Time: i.x.Header.MadeAt,
 		}
-		i.configs[t.Name] = t.Config
+		i.topics[t.Name] = t
 		if t.Config.AppendOnly {
 			// A narrowed export may end before that offset, and the new cluster names the writers of its own records.
 			c.AppendOnlyFrom = min(t.AppendOnlyFrom, t.Next)
@@ -316,8 +320,11 @@ func (i *importer) createTopics() error {
 
 // add puts a batch into the entry being gathered.
 func (i *importer) add(b *export.Batch) error {
-	config := i.configs[b.Topic]
-	part := record.Part{Topic: b.Topic, Count: b.Count, Records: b.Records, IsExempt: config.AppendOnly, NamesPartition: config.IsPartitioned()}
+	t := i.topics[b.Topic]
+	part := record.Part{Topic: b.Topic, Count: b.Count, Records: b.Records, NamesPartition: t.Config.IsPartitioned()}
+	// The tombstone of an erasure has the same mark, which lets it expire as the last record.
+	endsWithErasedKey := t.EndsWithErasedKey && len(b.Records) > 0 && b.FirstOffset+record.Offset(b.Count) == t.Next
+	part.IsExempt = t.Config.AppendOnly || endsWithErasedKey
 	if len(b.Records) == 0 { // a hole, which has no time if no record follows it
 		part.Conditional = true
 		part.Expected = b.FirstOffset

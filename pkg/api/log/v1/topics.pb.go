@@ -694,8 +694,10 @@ type Topic struct {
 	Partitions uint32 `protobuf:"varint,21,opt,name=partitions,proto3" json:"partitions,omitempty"`
 	// Compaction spares records until they are this old.
 	CompactionLagSeconds uint64 `protobuf:"varint,22,opt,name=compaction_lag_seconds,json=compactionLagSeconds,proto3" json:"compaction_lag_seconds,omitempty"`
-	unknownFields        protoimpl.UnknownFields
-	sizeCache            protoimpl.SizeCache
+	// The partition's tombstones can expire only after it gets another record.
+	TombstonesAwaitRecord bool `protobuf:"varint,23,opt,name=tombstones_await_record,json=tombstonesAwaitRecord,proto3" json:"tombstones_await_record,omitempty"`
+	unknownFields         protoimpl.UnknownFields
+	sizeCache             protoimpl.SizeCache
 }
 
 func (x *Topic) Reset() {
@@ -880,6 +882,13 @@ func (x *Topic) GetCompactionLagSeconds() uint64 {
 		return x.CompactionLagSeconds
 	}
 	return 0
+}
+
+func (x *Topic) GetTombstonesAwaitRecord() bool {
+	if x != nil {
+		return x.TombstonesAwaitRecord
+	}
+	return false
 }
 
 // TopicPreview says what retention by age would delete after a change, judging by the leader's
@@ -2104,7 +2113,7 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"\btopic_id\x18\x04 \x01(\x04R\atopicId\x12\x10\n" +
 	"\x03now\x18\x05 \x01(\x03R\x03nowB\n" +
 	"\n" +
-	"\b_at_time\"\xd3\x05\n" +
+	"\b_at_time\"\x8b\x06\n" +
 	"\x05Topic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x16\n" +
@@ -2134,7 +2143,8 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"\n" +
 	"partitions\x18\x15 \x01(\rR\n" +
 	"partitions\x124\n" +
-	"\x16compaction_lag_seconds\x18\x16 \x01(\x04R\x14compactionLagSeconds\"\xb4\x01\n" +
+	"\x16compaction_lag_seconds\x18\x16 \x01(\x04R\x14compactionLagSeconds\x126\n" +
+	"\x17tombstones_await_record\x18\x17 \x01(\bR\x15tombstonesAwaitRecord\"\xb4\x01\n" +
 	"\fTopicPreview\x12%\n" +
 	"\x0eretain_seconds\x18\x01 \x01(\x04R\rretainSeconds\x12\x18\n" +
 	"\arecords\x18\x02 \x01(\x04R\arecords\x12%\n" +

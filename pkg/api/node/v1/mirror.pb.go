@@ -804,8 +804,14 @@ type MirrorCompaction struct {
 	Through uint64 `protobuf:"varint,3,opt,name=through,proto3" json:"through,omitempty"`
 	// As in BackupTopic.
 	DoubtfulBefore uint64 `protobuf:"varint,4,opt,name=doubtful_before,json=doubtfulBefore,proto3" json:"doubtful_before,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// From format 5 on: the records below this offset are tombstones if they have a key and a null value.
+	NullsEnd uint64 `protobuf:"varint,5,opt,name=nulls_end,json=nullsEnd,proto3" json:"nulls_end,omitempty"`
+	// From format 5 on: the removal of a tombstone must raise the horizon to at least this offset.
+	MinHorizon uint64 `protobuf:"varint,6,opt,name=min_horizon,json=minHorizon,proto3" json:"min_horizon,omitempty"`
+	// From format 5 on: the record before this offset belongs to an erasure, and may expire although it is the last.
+	ErasedEnd     uint64 `protobuf:"varint,7,opt,name=erased_end,json=erasedEnd,proto3" json:"erased_end,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *MirrorCompaction) Reset() {
@@ -862,6 +868,27 @@ func (x *MirrorCompaction) GetThrough() uint64 {
 func (x *MirrorCompaction) GetDoubtfulBefore() uint64 {
 	if x != nil {
 		return x.DoubtfulBefore
+	}
+	return 0
+}
+
+func (x *MirrorCompaction) GetNullsEnd() uint64 {
+	if x != nil {
+		return x.NullsEnd
+	}
+	return 0
+}
+
+func (x *MirrorCompaction) GetMinHorizon() uint64 {
+	if x != nil {
+		return x.MinHorizon
+	}
+	return 0
+}
+
+func (x *MirrorCompaction) GetErasedEnd() uint64 {
+	if x != nil {
+		return x.ErasedEnd
 	}
 	return 0
 }
@@ -1719,12 +1746,17 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01B\f\n" +
 	"\n" +
-	"_first_pin\"\x85\x01\n" +
+	"_first_pin\"\xe2\x01\n" +
 	"\x10MirrorCompaction\x12\x14\n" +
 	"\x05clean\x18\x01 \x01(\x04R\x05clean\x12\x18\n" +
 	"\ahorizon\x18\x02 \x01(\x04R\ahorizon\x12\x18\n" +
 	"\athrough\x18\x03 \x01(\x04R\athrough\x12'\n" +
-	"\x0fdoubtful_before\x18\x04 \x01(\x04R\x0edoubtfulBefore\"\x94\x04\n" +
+	"\x0fdoubtful_before\x18\x04 \x01(\x04R\x0edoubtfulBefore\x12\x1b\n" +
+	"\tnulls_end\x18\x05 \x01(\x04R\bnullsEnd\x12\x1f\n" +
+	"\vmin_horizon\x18\x06 \x01(\x04R\n" +
+	"minHorizon\x12\x1d\n" +
+	"\n" +
+	"erased_end\x18\a \x01(\x04R\terasedEnd\"\x94\x04\n" +
 	"\fMirrorOrigin\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x19\n" +

@@ -1814,9 +1814,11 @@ type BackupTopic struct {
 	// With keys and partitions: a record below this offset may not be the newest of its key in the whole topic.
 	DoubtfulBefore uint64 `protobuf:"varint,19,opt,name=doubtful_before,json=doubtfulBefore,proto3" json:"doubtful_before,omitempty"`
 	// No batch of the backup is larger, in bytes. 0: none exceeds 1 MiB. Any other value needs export_version 5.
-	LargestPart   uint32 `protobuf:"varint,20,opt,name=largest_part,json=largestPart,proto3" json:"largest_part,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	LargestPart uint32 `protobuf:"varint,20,opt,name=largest_part,json=largestPart,proto3" json:"largest_part,omitempty"`
+	// The last record is the tombstone of an erased key, so it may expire. Only with export_version 5.
+	EndsWithErasedKey bool `protobuf:"varint,21,opt,name=ends_with_erased_key,json=endsWithErasedKey,proto3" json:"ends_with_erased_key,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *BackupTopic) Reset() {
@@ -1987,6 +1989,13 @@ func (x *BackupTopic) GetLargestPart() uint32 {
 		return x.LargestPart
 	}
 	return 0
+}
+
+func (x *BackupTopic) GetEndsWithErasedKey() bool {
+	if x != nil {
+		return x.EndsWithErasedKey
+	}
+	return false
 }
 
 type FetchBackupRequest struct {
@@ -5149,7 +5158,7 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\x06topics\x18\x04 \x03(\v2\x14.node.v1.BackupTopicR\x06topics\x12\x1c\n" +
 	"\tconsumers\x18\x05 \x03(\fR\tconsumers\x127\n" +
 	"\fdead_letters\x18\x06 \x01(\v2\x14.node.v1.BackupTopicR\vdeadLetters\x12\x12\n" +
-	"\x04hold\x18\a \x01(\x06R\x04hold\"\xf7\x04\n" +
+	"\x04hold\x18\a \x01(\x06R\x04hold\"\xa8\x05\n" +
 	"\vBackupTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x14\n" +
@@ -5174,7 +5183,8 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\x14compaction_lag_nanos\x18\x11 \x01(\x03R\x12compactionLagNanos\x12%\n" +
 	"\x0ekafka_settings\x18\x12 \x01(\tR\rkafkaSettings\x12'\n" +
 	"\x0fdoubtful_before\x18\x13 \x01(\x04R\x0edoubtfulBefore\x12!\n" +
-	"\flargest_part\x18\x14 \x01(\rR\vlargestPart\"V\n" +
+	"\flargest_part\x18\x14 \x01(\rR\vlargestPart\x12/\n" +
+	"\x14ends_with_erased_key\x18\x15 \x01(\bR\x11endsWithErasedKey\"V\n" +
 	"\x12FetchBackupRequest\x12'\n" +
 	"\x04plan\x18\x01 \x01(\v2\x13.node.v1.BackupPlanR\x04plan\x12\x17\n" +
 	"\await_ms\x18\x02 \x01(\rR\x06waitMs\"y\n" +

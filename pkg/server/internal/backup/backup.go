@@ -141,8 +141,11 @@ func (s *Service) snapshot(ctx context.Context, req *nodev1.PlanBackupRequest, c
 		row := backupTopic(&t, lowest)
 		begin := t.Floor
 		if t.HasKeys() {
-			row.Clean = uint64(cleans[t.ID])
-			row.Horizon = uint64(s.Catalog.KeysOf(t.ID).Horizon)
+			now := s.Catalog.KeysOf(t.ID) // after the hold, so that it knows all null values that the backup shows as tombstones
+			row.Clean = uint64(min(cleans[t.ID], now.CleanForBackup()))
+			row.Horizon = uint64(now.Horizon)
+			// An older program cannot save it. That is no reason to stop its backups: erasing the key again has the same effect.
+			row.EndsWithErasedKey = t.EndsWithErasedKey() && req.GetExportVersion() >= export.VersionOf(entry.TombstonesExtension)
 			row.Through = uint64(t.ReadEnd())
 			doubtful, err := s.Catalog.DoubtfulBefore(t)
 			if err != nil {

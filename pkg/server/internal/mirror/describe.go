@@ -189,6 +189,10 @@ func (s *Service) describeTopic(t catalog.Topic, req *nodev1.DescribeRequest, li
 			return nil, err
 		}
 		d.Compaction.DoubtfulBefore = uint64(doubtful)
+		now := s.Catalog.KeysOf(t.ID) // after k, so that no clean offset comes without the MinHorizon that it needs
+		d.Compaction.NullsEnd = uint64(now.Nulls.End)
+		d.Compaction.MinHorizon = uint64(now.MinHorizon)
+		d.Compaction.ErasedEnd = uint64(now.ErasedEnd)
 	}
 	appended := s.Catalog.TimeIfEvicted(t, max(copied, lowest))
 	holeEnd := record.Offset(0)
