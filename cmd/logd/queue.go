@@ -129,6 +129,8 @@ func settingsFlags(fs *flag.FlagSet) func() *logv1.QueueSettings {
 	attempts := fs.Int("max-attempts", 0, "`number` of attempts before a record becomes a dead letter, 1 to 255. A new queue has 5")
 	inFlight := fs.Int("max-in-flight", 0, "`number` of records that may be with workers, 1 to 100000. At 1, a retry also\nstops the queue, which keeps strict order. A new queue has 500")
 	byKey := fs.Bool("by-key", false, "deliver the records of each key in order, one at a time")
+	unique := fs.Bool("unique", false, "let a key take a new job once its job is finished, dead or cancelled")
+	skipOverlap := fs.Bool("skip-overlap", false, "with -cron: add no job until the one before it has ended. The ticks that pass\nmeanwhile become one job")
 	blocked := fs.Int("max-blocked", 0, "with -by-key: `number` of jobs that may wait for their keys before the queue stops\nreading ahead. A new queue has 250000")
 	millis := func(name, usage string) func() *uint64 {
 		d := new(time.Duration)
@@ -164,6 +166,12 @@ func settingsFlags(fs *flag.FlagSet) func() *logv1.QueueSettings {
 		if cli.IsSet(fs, "by-key") {
 			s.ByKey = byKey
 		}
+		if cli.IsSet(fs, "unique") {
+			s.Unique = unique
+		}
+		if cli.IsSet(fs, "skip-overlap") {
+			s.SkipOverlap = skipOverlap
+		}
 		proto.Merge(s, rateAndCron)
 		return s
 	}
@@ -180,6 +188,11 @@ func rateAndCronFlags(fs *flag.FlagSet) *logv1.QueueSettings {
 	fs.Func("rate-period", "`duration` to which -rate-limit applies, at most 366d. A new queue has 1s", func(text string) error {
 		ms, err := apiconf.ParseRatePeriod(text)
 		s.RatePeriodMs = &ms
+		return err
+	})
+	fs.Func("rate-burst", "with -rate-limit: `number` of jobs that an idle queue saves up, and then begins at once.\nA new queue has 0: one second's worth", func(text string) error {
+		n, err := apiconf.ParseRateBurst(text)
+		s.RateBurst = &n
 		return err
 	})
 	fs.Func("cron", "add a job at the times of this `expression`, like '30 2 * * *' or '@every 10s'.\nIt needs the permission produce. '' ends the series", func(text string) error {
@@ -288,6 +301,10 @@ type (
 		CronZone   string    `json:"cron_zone"`
 		NextTick   time.Time `json:"next_tick,omitzero"`
 
+		Unique      bool   `json:"unique"`
+		SkipOverlap bool   `json:"skip_overlap"`
+		RateBurst   uint32 `json:"rate_burst"`
+
 		Partitions uint32 `json:"partitions,omitempty"`
 	}
 	jobCountsJSON struct {
@@ -315,6 +332,7 @@ func newQueueJSON(q *logv1.Queue) queueJSON {
 		InFlight: q.GetInFlight(), Waiting: q.GetWaiting(), Dead: q.GetDead(), Skipped: q.GetSkipped(),
 		Lease: float64(s.GetLeaseMs()) / 1000, MaxAttempts: s.GetMaxAttempts(), MaxInFlight: s.GetMaxInFlight(), ByKey: s.GetByKey(), Paused: s.GetPaused(),
 		RateLimit: s.GetRateLimit(), RatePeriod: float64(s.GetRatePeriodMs()) / 1000, Cron: s.GetCron(), CronZone: s.GetCronZone(),
+		Unique: s.GetUnique(), SkipOverlap: s.GetSkipOverlap(), RateBurst: s.GetRateBurst(),
 		Partitions: q.GetPartitions(),
 	}
 	if q.GetNextTick() != 0 {
@@ -373,15 +391,25 @@ func writeQueue(w io.Writer, format cli.Format, title string, q *logv1.Queue) er
 		{Name: "Max Attempts", Value: fmt.Sprint(s.MaxAttempts)},
 		{Name: "By Key", Value: fmt.Sprint(s.ByKey)},
 		{Name: "Paused", Value: fmt.Sprint(s.Paused)},
-	}, settings, s.rateAndCronFacts()))
+	}, settings, s.optionalFacts()))
 }
 
-func (s *queueJSON) rateAndCronFacts() (facts []cli.Fact) {
+// optionalFacts returns the settings that are shown only while they are on.
+func (s *queueJSON) optionalFacts() (facts []cli.Fact) {
+	if s.Unique {
+		facts = append(facts, cli.Fact{Name: "Unique", Value: "true"})
+	}
 	if s.RateLimit > 0 {
 		facts = append(facts, cli.Fact{Name: "Rate Limit", Value: fmt.Sprintf("%d per %s", s.RateLimit, cli.AgeText(s.RatePeriod))})
 	}
+	if s.RateBurst > 0 {
+		facts = append(facts, cli.Fact{Name: "Rate Burst", Value: fmt.Sprint(s.RateBurst)})
+	}
 	if s.Cron != "" {
 		facts = append(facts, cli.Fact{Name: "Cron", Value: fmt.Sprintf("%q in %s", s.Cron, cmp.Or(s.CronZone, "UTC"))})
+	}
+	if s.SkipOverlap {
+		facts = append(facts, cli.Fact{Name: "Skip Overlap", Value: "true"})
 	}
 	if !s.NextTick.IsZero() {
 		facts = append(facts, cli.Fact{Name: "Next Tick", Value: s.NextTick.Format(time.RFC3339)})

@@ -27,3 +27,13 @@ func TestAQueuesRateAndCron(t *testing.T) {
 	require.Equal(t, before, user.ok("queue describe -topic t -format json q"))
 	require.NotRegexp(t, "Rate|Cron|Tick", user.ok("queue set -topic t -rate-limit 0 -cron= q"))
 }
+
+func TestAQueuesUniqueSkipOverlapAndRateBurst(t *testing.T) {
+	t.Parallel()
+	_, user, _ := oneNode(t)
+	user.ok("topic create -keys history t")
+	require.Regexp(t, `Unique: true\s+Rate Burst: 3\s+Skip Overlap: true`, user.ok("queue create -topic t -unique -skip-overlap -rate-burst 3 q"))
+	require.Regexp(t, `"unique": true,\s+"skip_overlap": true,\s+"rate_burst": 3`, user.ok("queue set -topic t -lease 1m -format json q"))
+	require.Contains(t, user.exitsWith(2, "queue set -topic t -rate-burst -1 q").stderr, "like 1")
+	require.NotRegexp(t, "Unique|Burst|Overlap", user.ok("queue set -topic t -unique=false -skip-overlap=false -rate-burst 0 q"))
+}

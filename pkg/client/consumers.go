@@ -94,7 +94,7 @@ func (q *Queue) Describe(ctx context.Context) (*logv1.Queue, error) {
 }
 
 // Set changes the settings that are set in s, or fails with QUEUE_NOT_FOUND. Cron and CronZone also need the permission
-// to produce. If the cluster is too old for them or for RateLimit, Set fails.
+// to produce. If the cluster is too old for them, RateLimit, RateBurst, SkipOverlap or Unique, Set fails.
 func (q *Queue) Set(ctx context.Context, s *logv1.QueueSettings) (*logv1.Queue, error) {
 	return q.set(ctx, &logv1.SetQueueRequest{Topic: q.topic, Queue: q.name, Settings: s})
 }

@@ -247,6 +247,11 @@ type QueueConfig struct {
 	RatePeriod time.Duration
 	Cron       string // when the leader appends a periodic job; "": never
 	CronZone   string // "": UTC
+
+	// Format 5 adds the following.
+	Unique      bool   // a key takes a new job once its job is finished, dead or cancelled
+	SkipOverlap bool   // a tick waits until the job of the tick before it has ended
+	RateBurst   uint32 // how many leases an idle queue saves up; 0: a second's worth, and at least one
 }
 
 // Effective returns c with the defaults in place of zeros.
@@ -281,6 +286,9 @@ const (
 	SetsRatePeriod
 	SetsCron
 	SetsCronZone
+	SetsUnique
+	SetsSkipOverlap
+	SetsRateBurst
 )
 
 // With returns c with the selected fields of update.
@@ -324,6 +332,15 @@ func (c QueueConfig) With(update QueueConfig, fields QueueFields) QueueConfig {
 	if fields&SetsCronZone != 0 {
 		c.CronZone = update.CronZone
 	}
+	if fields&SetsUnique != 0 {
+		c.Unique = update.Unique
+	}
+	if fields&SetsSkipOverlap != 0 {
+		c.SkipOverlap = update.SkipOverlap
+	}
+	if fields&SetsRateBurst != 0 {
+		c.RateBurst = update.RateBurst
+	}
 	return c
 }
 
@@ -346,7 +363,18 @@ func (c QueueConfig) Check() error {
 	case len(c.CronZone) > MaxCronZone:
 		return &InvalidError{Field: "cron_zone", Why: fmt.Sprintf(`%.40q... exceeds the limit of %d bytes; an example is "Europe/Berlin"`, c.CronZone, MaxCronZone)}
 	}
-	return cmp.Or(CheckDelay("backoff_ms", c.Backoff), CheckDelay("max_backoff_ms", c.MaxBackoff), CheckDelay("dead_age_ms", c.DeadAge))
+	return cmp.Or(
+		CheckDelay("backoff_ms", c.Backoff), CheckDelay("max_backoff_ms", c.MaxBackoff), CheckDelay("dead_age_ms", c.DeadAge),
+		CheckRateBurst(c.RateBurst),
+	)
+}
+
+// CheckRateBurst returns an *InvalidError unless a queue can have that RateBurst.
+func CheckRateBurst(n uint32) error {
+	if n > MaxRateLimit {
+		return &InvalidError{Field: "rate_burst", Why: fmt.Sprintf("must be from 0 to %d jobs, like 1, not %d", MaxRateLimit, n)}
+	}
+	return nil
 }
 
 // CheckDelay returns an *InvalidError for the named field unless d is from 0 to MaxDelay.

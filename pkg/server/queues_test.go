@@ -68,6 +68,7 @@ func TestQueueSettingsAndRequestsAreValidated(t *testing.T) {
 	want := &logv1.QueueSettings{LeaseMs: n(100), MaxAttempts: n(255), MaxInFlight: n(7), ByKey: new(true), Paused: new(true)}
 	want.BackoffMs, want.MaxBackoffMs, want.MaxBlocked, want.DeadAgeMs = new(uint64), proto.Uint64(3_600_000), n(250_000), proto.Uint64(30*86_400_000)
 	want.RateLimit, want.RatePeriodMs, want.Cron, want.CronZone = n(100), proto.Uint64(60_000), new("0 0 29 2 *"), new("Asia/Tokyo")
+	want.Unique, want.SkipOverlap, want.RateBurst = new(false), new(false), n(0)
 	require.True(t, proto.Equal(want, r.setMail(want).ok(t).Settings))
 	require.Len(t, r.log.With("audit: allowed", "SetQueue", "queue=mail", "paused:true"), 1)
 	want.Paused = new(false)
@@ -76,6 +77,7 @@ func TestQueueSettingsAndRequestsAreValidated(t *testing.T) {
 		{MaxAttempts: n(257)}: "max_attempts", {MaxAttempts: n(0)}: "max_attempts", {LeaseMs: n(math.MaxUint32)}: "lease_ms",
 		{MaxInFlight: n(math.MaxUint32)}:   "max_in_flight",
 		{BackoffMs: proto.Uint64(1 << 58)}: "backoff_ms", {MaxBackoffMs: proto.Uint64(1 << 58)}: "max_backoff_ms", {DeadAgeMs: proto.Uint64(1 << 58)}: "dead_age_ms",
+		{RateBurst: n(math.MaxUint32)}: "rate_burst",
 		{RateLimit: n(math.MaxUint32)}: "rate_limit", {RatePeriodMs: proto.Uint64(1 << 58)}: "rate_period_ms", {Cron: new("daily")}: "cron", {CronZone: new("Tokyo")}: "cron_zone",
 	} {
 		requireField(t, field, r.setMail(s).err)

@@ -161,7 +161,7 @@ func FromQueueSettings(s *logv1.QueueSettings) (c record.QueueConfig, _ record.Q
 	maxBackoff, maxErr := record.DelayOf("max_backoff_ms", s.GetMaxBackoffMs())
 	deadAge, ageErr := record.DelayOf("dead_age_ms", s.GetDeadAgeMs())
 	ratePeriod, periodErr := record.DelayOf("rate_period_ms", s.GetRatePeriodMs())
-	if err := cmp.Or(backoffErr, maxErr, ageErr, periodErr); err != nil {
+	if err := cmp.Or(record.CheckRateBurst(s.GetRateBurst()), backoffErr, maxErr, ageErr, periodErr); err != nil {
 		return c, 0, err
 	}
 	if ratePeriod == record.DefaultRatePeriod {
@@ -172,12 +172,14 @@ func FromQueueSettings(s *logv1.QueueSettings) (c record.QueueConfig, _ record.Q
 		Lease: time.Duration(s.GetLeaseMs()) * time.Millisecond, MaxAttempts: uint8(s.GetMaxAttempts()), MaxOpen: s.GetMaxInFlight(),
 		ByKey: s.GetByKey(), Paused: s.GetPaused(), Backoff: backoff, MaxBackoff: maxBackoff, MaxBlocked: s.GetMaxBlocked(), DeadAge: deadAge,
 		RateLimit: s.GetRateLimit(), RatePeriod: ratePeriod, Cron: s.GetCron(), CronZone: s.GetCronZone(),
+		Unique: s.GetUnique(), SkipOverlap: s.GetSkipOverlap(), RateBurst: s.GetRateBurst(),
 	}
 	return c, ifSet(s.LeaseMs, record.SetsLease) | ifSet(s.MaxAttempts, record.SetsMaxAttempts) | ifSet(s.MaxInFlight, record.SetsMaxOpen) |
 		ifSet(s.ByKey, record.SetsByKey) | ifSet(s.Paused, record.SetsPaused) | ifSet(s.BackoffMs, record.SetsBackoff) |
 		ifSet(s.MaxBackoffMs, record.SetsMaxBackoff) | ifSet(s.MaxBlocked, record.SetsMaxBlocked) | ifSet(s.DeadAgeMs, record.SetsDeadAge) |
 		ifSet(s.RateLimit, record.SetsRateLimit) | ifSet(s.RatePeriodMs, record.SetsRatePeriod) |
-		ifSet(s.Cron, record.SetsCron) | ifSet(s.CronZone, record.SetsCronZone), nil
+		ifSet(s.Cron, record.SetsCron) | ifSet(s.CronZone, record.SetsCronZone) |
+		ifSet(s.Unique, record.SetsUnique) | ifSet(s.SkipOverlap, record.SetsSkipOverlap) | ifSet(s.RateBurst, record.SetsRateBurst), nil
 }
 
 // QueueSettings returns c as a message in which all fields are set, to the values in effect.
@@ -188,6 +190,7 @@ func QueueSettings(c record.QueueConfig) *logv1.QueueSettings {
 		ByKey: new(c.ByKey), Paused: new(c.Paused), BackoffMs: new(uint64(c.Backoff.Milliseconds())),
 		MaxBackoffMs: new(uint64(c.MaxBackoff.Milliseconds())), MaxBlocked: new(c.MaxBlocked), DeadAgeMs: new(uint64(c.DeadAge.Milliseconds())),
 		RateLimit: new(c.RateLimit), RatePeriodMs: new(uint64(c.RatePeriod.Milliseconds())), Cron: new(c.Cron), CronZone: new(c.CronZone),
+		Unique: new(c.Unique), SkipOverlap: new(c.SkipOverlap), RateBurst: new(c.RateBurst),
 	}
 }
 

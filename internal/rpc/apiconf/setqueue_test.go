@@ -22,6 +22,9 @@ func TestAnOlderLeaderGetsNoPartOfAQueuesSettings(t *testing.T) {
 		"new leader":      {&logv1.QueueSettings{Cron: new("@daily")}, []bool{false, false}, 1, ""},
 		"cron":            {&logv1.QueueSettings{Cron: new("@daily")}, []bool{true}, 0, "nothing has changed"},
 		"rate":            {&logv1.QueueSettings{RateLimit: new(uint32(1))}, []bool{true}, 0, "nothing has changed"},
+		"new burst":       {&logv1.QueueSettings{RateBurst: new(uint32(1))}, []bool{false, false}, 1, ""},
+		"unique":          {&logv1.QueueSettings{Unique: new(true)}, []bool{true}, 0, "has no unique"},
+		"late overlap":    {&logv1.QueueSettings{SkipOverlap: new(true)}, []bool{false, true}, 1, "only the other settings"},
 		"only defaults":   {apiconf.QueueSettings(record.DefaultQueueConfig()), []bool{true}, 1, ""},
 		"after the probe": {&logv1.QueueSettings{Cron: new("@daily")}, []bool{false, true}, 1, "only the other settings"},
 	} {

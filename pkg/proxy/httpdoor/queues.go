@@ -42,6 +42,10 @@ type queueJSON struct {
 	CronZone     *string   `json:"cron_zone,omitempty"`
 	NextTick     time.Time `json:"next_tick,omitzero"`
 
+	Unique      *bool   `json:"unique,omitempty"`
+	SkipOverlap *bool   `json:"skip_overlap,omitempty"`
+	RateBurst   *uint32 `json:"rate_burst,omitempty"`
+
 	Partitions uint32 `json:"partitions,omitempty"`
 }
 
@@ -51,7 +55,8 @@ func queueToJSON(q *logv1.Queue) queueJSON {
 		q.GetTopic(), q.GetName(), s.GetLeaseMs(), s.GetMaxAttempts(), s.GetMaxInFlight(), s.GetByKey(), s.GetPaused(),
 		record.Offset(q.GetFirstOpen()), q.GetLag(), q.GetLagMs(), q.GetInFlight(), q.GetWaiting(), q.GetDead(), q.GetSkipped(),
 		s.BackoffMs, s.MaxBackoffMs, s.MaxBlocked, s.DeadAgeMs, countsToJSON(q.GetJobs()),
-		s.RateLimit, s.RatePeriodMs, s.Cron, s.CronZone, timeOf(q.GetNextTick()), q.GetPartitions(),
+		s.RateLimit, s.RatePeriodMs, s.Cron, s.CronZone, timeOf(q.GetNextTick()),
+		s.Unique, s.SkipOverlap, s.RateBurst, q.GetPartitions(),
 	}
 }
 
@@ -165,6 +170,8 @@ func (queueHandler) set(ctx context.Context, x *exchange) error {
 		RateLimit:    param(p, "rate_limit", apiconf.RateLimitSyntax, apiconf.ParseRateLimit),
 		RatePeriodMs: param(p, "rate_period", apiconf.RatePeriodSyntax, apiconf.ParseRatePeriod),
 		Cron:         textSetting(p, "cron"), CronZone: textSetting(p, "cron_zone"),
+		Unique: p.flag("unique"), SkipOverlap: p.flag("skip_overlap"),
+		RateBurst: param(p, "rate_burst", apiconf.RateBurstSyntax, apiconf.ParseRateBurst),
 	}}
 	var resp logv1.Queue
 	if err := x.backend.call(ctx, logv1.Topics_SetQueue_FullMethodName, req, &resp); err != nil {

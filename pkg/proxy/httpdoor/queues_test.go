@@ -16,5 +16,7 @@ func testRateAndCron(w fixture) {
 	s.do("PUT", queue+"?offset=1", `{"rate_limit":100,"rate_period":"1m","cron":"@every 1s","cron_zone":"Asia/Tokyo"}`).
 		expect(200, `"rate_limit":100,"rate_period_ms":60000,"cron":"@every 1s","cron_zone":"Asia/Tokyo","next_tick":"2`)
 	require.Regexp(w, `^[\d-]{10}T[\d:]{8}Z$`, s.post(queue+"/receive?wait=50s", "", asValue).expect(200).body)
-	s.do("PATCH", queue+"?cron=", "").expect(200, `"rate_limit":100,`, `"cron":"","cron_zone":"Asia/Tokyo"}`)
+	s.do("PATCH", queue+"?cron=", "").expect(200, `"rate_limit":100,`, `"cron":"","cron_zone":"Asia/Tokyo","unique":false,"skip_overlap":false,"rate_burst":0}`)
+	s.do("PATCH", queue+"?rate_burst=-1", "").expect(400, "-1", "like 1")
+	s.do("PATCH", queue, `{"skip_overlap":true,"rate_burst":3}`).expect(200, `"rate_limit":100,`, `"skip_overlap":true,"rate_burst":3}`)
 }

@@ -42,7 +42,7 @@ func (t *term) changeOne(ctx context.Context, caller Caller, name record.Consume
 	if c.Time != nil {
 		return nil, errTimeNeedsPartitions
 	}
-	if c.Fields&(record.SetsRateLimit|record.SetsRatePeriod) != 0 {
+	if c.Fields&(record.SetsRateLimit|record.SetsRatePeriod|record.SetsRateBurst) != 0 {
 		release := t.holdQueue(name)
 		defer release()
 		// Without a receiver, the bucket would learn neither the old limit nor when it has changed.

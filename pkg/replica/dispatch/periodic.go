@@ -159,7 +159,7 @@ func (t *term) commitTicks(ctx context.Context, queues []*machine.Consumer, now 
 	return first
 }
 
-// proposeTick returns no proposal if the queue's jobs come from another cluster.
+// proposeTick returns no proposal if the queue's jobs come from another cluster, or if the tick must wait.
 func (t *term) proposeTick(c *machine.Consumer, now clock.Time) (Proposal, error) {
 	if t.isMirroredOrSealed(c.Topic) {
 		return nil, nil // the state machine would refuse the job, at the cost of an entry every second
@@ -170,7 +170,12 @@ func (t *term) proposeTick(c *machine.Consumer, now clock.Time) (Proposal, error
 		m.Time = record.Millis(now.Now.UnixMilli())
 		return t.raft.Mark(m)
 	}
-	if topic, _ := t.topics.Find(c.Topic); topic.IsFull {
+	topic, _ := t.topics.Find(c.Topic)
+	if c.HasUnfinishedTick(topic.Next) {
+		// LastTick stays, so the ticks that pass meanwhile become one job, as they do after a pause.
+		return nil, nil
+	}
+	if topic.IsFull {
 		// The state machine lets a queue's own groups into a full topic, so an abandoned queue would fill the disk.
 		return nil, errTopicFull
 	}

@@ -171,3 +171,38 @@ func TestAZoneThatTheLeaderLacksStopsNoOtherQueue(t *testing.T) {
 		l.receive(all, "0/1")
 	})
 }
+
+func TestWithSkipOverlapATickWaitsForTheJobBeforeIt(t *testing.T) {
+	inFormat(t, entry.Format5, func(t *testing.T, l *leader) {
+		l.set(record.SetsCron|record.SetsSkipOverlap|record.SetsLease, record.QueueConfig{Cron: "* * * * *", SkipOverlap: true, Lease: record.MaxLease})
+		pass := func(minutes int) {
+			for range minutes {
+				advance(time.Minute)
+				_, err := l.d.Tick(l.ctx)
+				require.NoError(t, err)
+			}
+		}
+		pass(3) // without a worker
+		running := l.receive(all, "0/1")[0]
+		pass(3)
+		l.elect()
+		pass(1)
+		l.receive(all, "")
+		l.ack(dispatch.Retry, running, machine.Accepted)
+		pass(1)
+		running = l.receive(all, "0/2")[0]
+
+		l.fill(1)
+		l.receive(all, "1/1") // an ordinary job holds back no tick
+		l.ack(dispatch.Done, running, machine.Accepted)
+		l.tickAfter(0, "00:08:00")
+		l.tickAfter(time.Minute, "00:09:00") // nor does a dead one
+
+		pass(2)
+		l.receive(all, "4/1")
+		l.set(record.SetsSkipOverlap, record.QueueConfig{})
+		require.Zero(t, l.state(mail).TickEnd, "the programs of format 4 could not copy the queue")
+		pass(2)
+		l.receive(all, "5/1 6/1")
+	})
+}

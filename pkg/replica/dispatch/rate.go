@@ -10,7 +10,8 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// leaseRate is the token bucket of a queue's rate limit (Q7). It holds a second's worth of leases, and at least one.
+// leaseRate is the token bucket of a queue's rate limit (Q7). It holds rate_burst leases. By default that is a
+// second's worth, and at least one.
 //
 // A lease takes its token when it is committed. If it did so when it is picked, the bucket would refill during a slow commit,
 // and the leases of many seconds would begin together.
@@ -30,6 +31,9 @@ func (l *leaseRate) configure(c *record.QueueConfig, termBegan, now time.Time) {
 	}
 	perSecond := rate.Limit(float64(c.RateLimit) / c.Effective().RatePeriod.Seconds())
 	size := int(min(max(perSecond, 1), math.MaxInt32))
+	if c.RateBurst != 0 {
+		size = int(c.RateBurst)
+	}
 	switch {
 	case !wasKnown:
 		// The previous leader may have used every token just before this term.
@@ -39,7 +43,7 @@ func (l *leaseRate) configure(c *record.QueueConfig, termBegan, now time.Time) {
 		// The limit is new. Without one token, the first job at one per day would wait for a day.
 		l.bucket = rate.NewLimiter(perSecond, size)
 		l.bucket.ReserveN(now, size-1)
-	case l.bucket.Limit() != perSecond:
+	case l.bucket.Limit() != perSecond || l.bucket.Burst() != size:
 		l.bucket.SetLimitAt(now, perSecond)
 		l.bucket.SetBurstAt(now, size)
 	}

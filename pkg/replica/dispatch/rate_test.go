@@ -125,3 +125,25 @@ func TestASlowCommitEndsInNoBurst(t *testing.T) {
 		require.EqualValues(t, 12, leases.Load())
 	})
 }
+
+func TestAnIdleQueueSavesUpItsBurst(t *testing.T) {
+	inFormat(t, entry.Format5, func(t *testing.T, l *leader) {
+		setBurst := func(n uint32) { l.set(record.SetsRateBurst, record.QueueConfig{RateBurst: n}) }
+		l.fill(20)
+		l.setRate(2, 0)
+		advance(time.Minute)
+		setBurst(1) // the second token no longer fits
+		l.receive(all, "0/1")
+		l.receiveAfter(time.Second/2, "1/1")
+		setBurst(5) // a larger bucket is not a full one
+		l.receive(all, "")
+		advance(time.Minute)
+		l.receive(all, "2/1 3/1 4/1 5/1 6/1")
+		advance(time.Minute)
+		l.elect()
+		l.receive(all, "")
+		setBurst(0)
+		advance(time.Minute)
+		l.receive(all, "7/1 8/1")
+	})
+}

@@ -32,4 +32,7 @@ func QueueConfigFields(q *record.QueueConfig, c *row.Codec) {
 	row.Int(c, 11, &q.RatePeriod)
 	c.String(12, &q.Cron)
 	c.String(13, &q.CronZone)
+	c.Bool(14, &q.Unique)
+	c.Bool(15, &q.SkipOverlap)
+	row.Int(c, 16, &q.RateBurst)
 }

@@ -48,6 +48,8 @@ type Progress struct {
 	FirstLetter record.Offset
 	// LastTick is the time of the newest periodic job, or at which Cron was set. It needs format 4.
 	LastTick record.Millis
+	// TickEnd is the offset after the newest periodic job. It is kept only with SkipOverlap, and is 0 until the next tick.
+	TickEnd record.Offset
 }
 
 // FirstOpen returns the offset of the first unfinished record.

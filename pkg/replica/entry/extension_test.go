@@ -56,6 +56,14 @@ func TestEverySettingOfFormat4MeetsTheGate(t *testing.T) {
 	})
 }
 
+func TestTheNewestSettingsOfAQueueNeedFormat5(t *testing.T) {
+	for _, c := range []record.QueueConfig{{Unique: true}, {SkipOverlap: true}, {RateBurst: 1}} {
+		c.RateLimit = 1 // a setting of format 4 must not hide them
+		change := entry.ConsumerChange{Progress: entry.Progress{Consumer: gatedQueue, QueueConfig: c}}
+		require.Equal(t, entry.Format5, change.Extension().Format(), c)
+	}
+}
+
 func TestTheTombstonesOfABindingNeedFormat5(t *testing.T) {
 	for _, tombstones := range []entry.SourceTombstones{{NullsEnd: 1}, {MinHorizon: 1}, {ErasedEnd: 1}} {
 		bindings := []entry.Binding{{Name: "t", SourceID: 2, Tombstones: tombstones}}

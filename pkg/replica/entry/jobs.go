@@ -115,6 +115,7 @@ func (p *Progress) RowFields(c *row.Codec) {
 	// The numbers from 10 to 29 belong to the messages that embed this one.
 	row.Int(c, 30, &p.LastTick)
 	row.Message(c, 31, &p.Committed, (*Committed).fields)
+	row.Int(c, 32, &p.TickEnd)
 }
 
 func (c *ConsumerChange) fields(codec *row.Codec) {

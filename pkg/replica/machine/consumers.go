@@ -264,6 +264,9 @@ func (s *topics) configure(c *Consumer, change *entry.ConsumerChange) Verdict {
 	if next.Cron != c.Cron || next.CronZone != c.CronZone {
 		next.restartTicks(change.Time)
 	}
+	if !next.SkipOverlap {
+		next.TickEnd = 0
+	}
 	if c.Queue {
 		s.owners.Replace(c, &next) // in format 2, a larger window changes the creator
 	}

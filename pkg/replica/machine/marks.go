@@ -99,6 +99,9 @@ func (m *Machine) applyDone(b *entry.Batch, mark record.Mark, first record.Offse
 	if verdicts[0] == Accepted && !mark.Queue {
 		m.topics.dropRedriven(&mark, result)
 	}
+	if verdicts[0] == Accepted && mark.Action == record.Tick {
+		m.topics.consumers.Edit(mark.Consumer).noteTickJob(first)
+	}
 }
 
 // applyMarks carries out the marks of one consumer, and appends their verdicts.

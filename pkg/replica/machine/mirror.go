@@ -330,6 +330,7 @@ func (s *topics) copyTick(b *entry.Batch, result *Result) {
 	if c := s.consumers.Get(queue); c != nil && c.Cron != "" {
 		c = s.consumers.Edit(c.Consumer)
 		c.LastTick = max(c.LastTick, record.DueAt(tick))
+		c.noteTickJob(s.byName(p.Topic).Next - 1)
 		result.touch(c)
 	}
 }

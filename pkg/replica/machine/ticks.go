@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/jobs"
 )
 
 // judgeTick returns the verdict on a queue's Tick. The mark names the tick before it, so of two leaders that propose the same
@@ -21,6 +22,24 @@ func (c *Consumer) applyTick(mark *record.Mark) Verdict {
 		c.LastTick = mark.Time
 	}
 	return v
+}
+
+// noteTickJob remembers the offset of the queue's newest periodic job, if later ticks have to wait for it. Other queues store
+// nothing, so that the backup programs and mirrors of format 4 can still copy them.
+func (c *Consumer) noteTickJob(offset record.Offset) {
+	if c.SkipOverlap {
+		c.TickEnd = offset + 1
+	}
+}
+
+// HasUnfinishedTick reports whether skip_overlap holds back the queue's next tick. next is the end of its topic.
+func (c *Consumer) HasUnfinishedTick(next record.Offset) bool {
+	// The backup of a range can end before the job. The queue would then wait for a record that no one may ever append.
+	if c.TickEnd == 0 || c.TickEnd > next {
+		return false
+	}
+	state := c.Jobs.Get(c.TickEnd - 1).State
+	return state != jobs.Finished && state != jobs.Dead
 }
 
 // restartTicks begins a new schedule at a time in Unix nanoseconds, so that it owes no job for the past.
