@@ -36,13 +36,13 @@ func TestKeyCommandsCoverAllPartitions(t *testing.T) {
 func TestKeyListNamesEveryDoubtfulKey(t *testing.T) {
 	_, user, admin := oneNode(t)
 	user.ok("topic create -keys newest -partitions 3 t")
-	for _, line := range []string{"t:0 ann a", "t:0 bob b", "t:1 bob b", "t:1 cy c", "t:2 ann lost", "t:0 dan d", "t:1 eve e"} {
+	for _, line := range []string{"t:0 ann a", "t:0 bob b", "t:1 bob b", "t:1 cy c", "t:2 bob lost", "t:2 cy lost", "t:0 dan d", "t:1 eve e"} {
 		user.ok("key put -topic " + line)
 	}
 	user.ok("topic set -partitions 4 t")
 	admin.ok("topic trim -before 0 t:2")
-	require.Regexp(t, `(?s)doubtful.*permanently deletes`, admin.runOnTerminal(1, "topic trim -before 1 t:2", "no\n"))
-	require.Contains(t, admin.exitsWith(0, "topic trim -before 1 t:2").stderr, "'logd key list -topic t'")
+	require.Regexp(t, `(?s)doubtful.*permanently deletes`, admin.runOnTerminal(1, "topic trim -before 2 t:2", "no\n"))
+	require.Contains(t, admin.exitsWith(0, "topic trim -before 2 t:2").stderr, "'logd key list -topic t'")
 
 	for _, s := range []shell{user, admin} {
 		got := s.exitsWith(1, "key list -topic t")

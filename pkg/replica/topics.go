@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/batcher"
@@ -103,6 +104,16 @@ func (r *Replica) DeleteTopic(ctx context.Context, name string, id uint64) error
 // TrimTopic deletes a topic's records below an offset. id is as for DeleteTopic. An
 // offset beyond the topic gives a *commitlog.OutOfRangeError.
 func (r *Replica) TrimTopic(ctx context.Context, name string, id uint64, before record.Offset) error {
+	for {
+		// Stale means that a cut in another partition came between the check of the keys and the entry. It changed nothing.
+		err := r.trimOnce(ctx, name, id, before)
+		if e, ok := errors.AsType[*batcher.TopicError](err); !ok || e.Verdict != machine.Stale {
+			return err
+		}
+	}
+}
+
+func (r *Replica) trimOnce(ctx context.Context, name string, id uint64, before record.Offset) error {
 	// On an outdated catalog, the offset could seem to lie beyond the topic, or in a topic that is deleted by now.
 	if _, err := r.ReadIndex(ctx); err != nil {
 		return err
@@ -131,7 +142,11 @@ func (r *Replica) TrimTopic(ctx context.Context, name string, id uint64, before 
 	if err != nil {
 		return err
 	}
-	return r.changeTopic(ctx, entry.TopicChange{Op: entry.Trim, Name: name, ID: t.ID, Floor: floor, First: before})
+	check, err := r.topics.CheckCuts(ctx, record.BaseTopic(name), map[uint64]record.Position{t.ID: floor}, time.Now().Add(catalog.IndexPatience))
+	if err != nil {
+		return err
+	}
+	return r.changeTopic(ctx, entry.TopicChange{Op: entry.Trim, Name: name, ID: t.ID, Floor: floor, First: before, Checked: check})
 }
 
 func (r *Replica) changeTopic(ctx context.Context, c entry.TopicChange) error {

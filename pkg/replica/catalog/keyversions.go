@@ -68,7 +68,7 @@ func (k *topicKeys) withIndexedPins() (*topicKeys, error) {
 func (c *Catalog) MayLackTombstone(t *Topic, after record.Position) bool {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	if after >= machine.OverlapOf(c.stagedPartitions(t.ID)).DoubtEnd {
+	if after >= machine.OverlapOf(c.stagedPartitions(t.ID)).LossEnd {
 		return false
 	}
 	for other := range c.stagedPartitions(t.ID) {

@@ -43,6 +43,11 @@ func (u *Update) Add(c entry.Control) {
 	for i := range c.Cuts {
 		u.IDs = append(u.IDs, c.Cuts[i].Topic)
 	}
+	for _, check := range c.CutChecks() {
+		for _, d := range check.Doubts {
+			u.IDs = append(u.IDs, d.Partition)
+		}
+	}
 	if c.Erase != nil {
 		u.IDs = append(u.IDs, c.Erase.Topic)
 		u.erased = append(u.erased, c.Erase.Topic)

@@ -5,6 +5,7 @@ import (
 	"iter"
 
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/machine"
 	"github.com/logd-io/logd/pkg/replica/pack"
 )
@@ -181,9 +182,10 @@ func (c *Catalog) PartitionsWithKey(base string, key []byte, own int) (numbers [
 }
 
 // DoubtfulBefore returns the offset below which a record of t may not be the newest of its key in the whole topic. A copy needs
-// it, since it cannot see what the floors have deleted.
+// it, since it cannot see what the floors have deleted. From format 5 on, that includes a topic without keys, since its copy may
+// get some.
 func (c *Catalog) DoubtfulBefore(t Topic) (record.Offset, error) {
-	if !t.HasPartitionedKeys() {
+	if !t.HasKeys() && c.Format() < entry.Format5 {
 		return 0, nil
 	}
 	c.mu.RLock()
@@ -191,6 +193,9 @@ func (c *Catalog) DoubtfulBefore(t Topic) (record.Offset, error) {
 	c.mu.RUnlock()
 	if end <= t.Floor || !t.HasRecords() {
 		return t.Keys.Partition.DoubtfulBefore, nil
+	}
+	if !t.HasKeys() { // few such topics ever get keys, so no backup or mirror waits for the bucket or a lost pack
+		return max(c.offsetAtMost(t, end), t.Keys.Partition.DoubtfulBefore), nil
 	}
 	offset, err := c.OffsetFrom(t, end)
 	return max(offset, t.Keys.Partition.DoubtfulBefore), err

@@ -21,6 +21,7 @@ type Control struct {
 	Topic     *TopicChange
 	Floors    []Floor
 	Cuts      []Cut
+	Checked   []CutCheck // only with Cuts
 	Consumer  *ConsumerChange
 	Mirror    *MirrorChange
 	Tick      *Tick

@@ -25,10 +25,11 @@ func TestCutsRoundTrip(t *testing.T) {
 }
 
 func FuzzCuts(f *testing.F) {
+	f.Add(CutCheckedTopics([]Cut{{Topic: 1, Floor: 2}}, []CutCheck{{Topic: 1, Stamp: 3, Doubts: []Doubts{{2, 5, 4}}}}))
 	f.Add(CutTopics([]Cut{{1, 2, record.TopicConfig{RetainAge: 3, RetainSize: 4}}}))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		if c, err := DecodeControl(data); err == nil && c.Cuts != nil {
-			require.Equal(t, data, CutTopics(c.Cuts))
+			require.Equal(t, data, CutCheckedTopics(c.Cuts, c.Checked))
 		}
 	})
 }

@@ -130,7 +130,7 @@ type Binding struct {
 }
 
 // SourceKeys has the offsets of the source's manifest.Compaction that a copy needs. A zero changes nothing.
-type SourceKeys struct{ Clean, Horizon, Through, DoubtfulBefore record.Offset }
+type SourceKeys struct{ Clean, Horizon, Through, DoubtfulBefore, RevivedBefore record.Offset }
 
 // SourceTombstones has the offsets of the source's machine.Keys for the tombstones of format 5. A zero changes nothing.
 type SourceTombstones struct{ NullsEnd, MinHorizon, ErasedEnd record.Offset }
@@ -208,6 +208,7 @@ func (c *MirrorChange) topicExtension() (_ Extension, topic string) {
 		if b.Tombstones != (SourceTombstones{}) {
 			found.note(TombstonesExtension, b.Name)
 		}
+		found.note(DoubtsExtension(b.Config, b.Keys.DoubtfulBefore, b.Keys.RevivedBefore), b.Name)
 		if b.Keys.DoubtfulBefore != 0 {
 			found.note(partitionsExtension, b.Name)
 		}

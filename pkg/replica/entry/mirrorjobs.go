@@ -108,6 +108,7 @@ func (b *Binding) fields(c *row.Codec) {
 	row.Int(c, 16, &b.Tombstones.NullsEnd)
 	row.Int(c, 17, &b.Tombstones.MinHorizon)
 	row.Int(c, 18, &b.Tombstones.ErasedEnd)
+	row.Int(c, 19, &b.Keys.RevivedBefore)
 }
 
 func (c *MirrorChange) fields(codec *row.Codec) {

@@ -41,6 +41,8 @@ type Keep struct {
 	To    Boundary
 	// RaiseFloor, SetFull: the configuration that the topic must have, since the decision rests on it
 	Config record.TopicConfig
+	// RaiseFloor, in a topic with keys and partitions
+	Checked *CutCheck
 }
 
 func (k *Keep) fields(c *row.Codec) {
@@ -52,6 +54,7 @@ func (k *Keep) fields(c *row.Codec) {
 	row.Int(c, 6, &k.To.Position)
 	row.Int(c, 7, &k.To.Offset)
 	row.Message(c, 8, &k.Config, TopicConfigFields)
+	row.Optional(c, 9, &k.Checked, (*CutCheck).fields)
 }
 
 func (k *Keep) String() string {

@@ -62,6 +62,8 @@ type TopicChange struct {
 	IsDerived    bool
 	FromConfig   record.TopicConfig
 	FromSettings record.KafkaSettings
+
+	Checked *CutCheck // Trim, in a topic with keys and partitions
 }
 
 func (c *TopicChange) String() string {
@@ -147,6 +149,7 @@ func (c *TopicChange) fields(codec *row.Codec) {
 	codec.Bool(14, &c.IsDerived)
 	row.Message(codec, 15, &c.FromConfig, TopicConfigFields)
 	codec.String(16, (*string)(&c.FromSettings))
+	row.Optional(codec, 17, &c.Checked, (*CutCheck).fields)
 }
 
 // NeedsTables reports whether only format 3 can store c.

@@ -148,14 +148,20 @@ func (m *Machine) raiseFloors(floors ...entry.Floor) {
 }
 
 // cut raises the floors of single topics.
-func (m *Machine) cut(cuts []entry.Cut) {
+func (m *Machine) cut(cuts []entry.Cut, checks []entry.CutCheck) {
 	s := m.topics
-	for _, c := range cuts {
-		// If the settings have changed since the leader decided, the cut could delete records that the topic now keeps
-		// (I36).
-		if t := s.byID.Get(c.Topic); t != nil && t.Config == c.Config && t.FloorKey().Age != KeepAge {
-			s.setFloor(s.byID.Edit(t.ID), max(t.Floor, min(c.Floor, t.PositionAfter)))
+	for _, c := range s.acceptChecks(cuts, checks) {
+		if s.canCut(&c) {
+			t := s.byID.Edit(c.Topic)
+			s.setFloor(t, max(t.Floor, min(c.Floor, t.PositionAfter)))
 		}
 	}
 	m.raiseFloors()
+}
+
+// canCut reports whether the topic is as the leader saw it. If its settings have changed since, the cut could delete records
+// that it now keeps (I36).
+func (s *topics) canCut(c *entry.Cut) bool {
+	t := s.byID.Get(c.Topic)
+	return t != nil && t.Config == c.Config && t.FloorKey().Age != KeepAge
 }

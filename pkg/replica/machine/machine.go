@@ -228,7 +228,7 @@ func (m *Machine) applyControl(data []byte, result *Result) (Verdict, error) {
 	case c.GroupDeletion != nil:
 		return m.topics.deleteGroup(c.GroupDeletion, result), nil
 	case c.Cuts != nil:
-		m.cut(c.Cuts)
+		m.cut(c.Cuts, c.Checked)
 	case c.Floors != nil:
 		m.raiseFloors(c.Floors...)
 	case c.Cluster == "" && c.Announced == nil:

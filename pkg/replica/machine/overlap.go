@@ -36,13 +36,18 @@ type strayEnds [len(partitioners)]record.Position
 type PartitionKeys struct {
 	count     uint32 // of partitions, for which strays holds
 	strays    strayEnds
-	cutEnd    record.Position // the floor has deleted no record from here on
+	cutEnd    record.Position // the floor has deleted no record from here on, except after an entry.CutCheck
 	echoEnd   record.Position // after the newest echo
 	copyIndex uint64          // in partition 0 of a copy: the highest index in the source of any partition's records
 
+	checkedEnd record.Position // the floor after the last cut with an entry.CutCheck
+
 	// DoubtfulBefore is the offset below which this cluster cannot tell whether a record is the newest of its key, because of
-	// what happened before or while it was copied.
+	// a checked cut in another partition, or of what happened before or while it was copied.
 	DoubtfulBefore record.Offset
+	// RevivedBefore is the offset below which a value may have lost its tombstone to a cut in another partition. It is at most
+	// DoubtfulBefore, and 0 before format 5.
+	RevivedBefore record.Offset
 	// LateBefore is the offset below which a record may have been copied after newer ones of other partitions.
 	LateBefore record.Offset
 }
@@ -57,6 +62,8 @@ func (p *PartitionKeys) fields(c *row.Codec) {
 	for i := range p.strays {
 		row.Int(c, protowire.Number(7+i), &p.strays[i])
 	}
+	row.Int(c, 10, &p.checkedEnd)
+	row.Int(c, 11, &p.RevivedBefore)
 }
 
 // HasPartitionedKeys reports whether t is one of several partitions with keys.
@@ -96,7 +103,7 @@ func (t *Topic) noteStrays(records []byte, end record.Position) {
 
 // noteCut precedes a rise of the floor. The floor alone would not do, since it also rises with a partition's first record.
 func (t *Topic) noteCut(floor record.Position) {
-	if end := min(floor, t.PositionAfter); t.Config.IsPartitioned() && end > t.Floor {
+	if end := min(floor, t.PositionAfter); t.Config.IsPartitioned() && end > max(t.Floor, t.Keys.Partition.checkedEnd) {
 		t.Keys.Partition.cutEnd = end
 	}
 }
@@ -122,7 +129,8 @@ func (k *Keys) doubtBefore(offset record.Offset) {
 // newer records of the others.
 func (s *topics) noteCopyOrder(b *entry.Batch) {
 	t := s.byName(b.Parts[0].Topic)
-	if !t.HasPartitionedKeys() || b.IsHole() {
+	mayNeedOrder := t.HasKeys() || s.Format >= entry.Format5 // the topic may get keys later
+	if !mayNeedOrder || !t.Config.IsPartitioned() || b.IsHole() {
 		return
 	}
 	first := s.byName(record.BaseTopic(t.Name))
@@ -150,8 +158,12 @@ func HomesOf(key []byte, count int) Homes {
 	return h
 }
 
-// Excludes reports whether t, the partition with that number, certainly has no readable record of the key, apart from echoes.
+// Excludes reports whether t, the partition with that number, certainly has no readable record of the key.
 func (h *Homes) Excludes(t *Topic, number int) bool {
+	if t.Keys.Partition.echoEnd > t.Floor {
+		// An echo is no stray, but after a checked cut it may be the only tombstone that still hides a value.
+		return false
+	}
 	for i, end := range t.strays() {
 		if h.count == t.Config.PartitionCount() && end <= t.Floor && h.partitions[i] != number {
 			return true
@@ -164,8 +176,10 @@ func (h *Homes) Excludes(t *Topic, number int) bool {
 type Overlap struct {
 	// End is the position from which one partitioner fits all records but echoes, so that each key has a single partition.
 	End record.Position
-	// DoubtEnd is the position below which another partition's floor may have deleted a newer record of a key.
+	// DoubtEnd is the position below which another partition's floor may have deleted a newer record of a key, without a check.
 	DoubtEnd record.Position
+	// LossEnd is DoubtEnd with the checked cuts too. Their checks say nothing about a record that is itself below its floor.
+	LossEnd record.Position
 	// EchoEnd is the position after the newest echo.
 	EchoEnd record.Position
 }
@@ -173,15 +187,17 @@ type Overlap struct {
 // OverlapOf takes all partitions of a topic.
 func OverlapOf(partitions iter.Seq[*Topic]) (o Overlap) {
 	var all strayEnds
-	var cutEnd record.Position
+	var cutEnd, checkedEnd record.Position
 	for t := range partitions {
 		for i, end := range t.strays() {
 			all[i] = max(all[i], end)
 		}
 		cutEnd = max(cutEnd, t.Keys.Partition.cutEnd)
+		checkedEnd = max(checkedEnd, t.Keys.Partition.checkedEnd)
 		o.EchoEnd = max(o.EchoEnd, t.Keys.Partition.echoEnd)
 	}
 	o.End = slices.Min(all[:])
 	o.DoubtEnd = min(o.End, cutEnd)
+	o.LossEnd = min(o.End, max(cutEnd, checkedEnd))
 	return o
 }

@@ -117,7 +117,7 @@ func (m *Machine) keep(k *entry.Keep) Verdict {
 	t = s.byID.Edit(t.ID)
 	switch k.Op {
 	case entry.RaiseFloor:
-		return m.raiseOverJobs(t, k.From, k.To)
+		return m.raiseOverJobs(t, k.From, k.To, k.Checked)
 	case entry.BeginFill:
 		return m.beginFill(t, k.From, k.To.Offset)
 	case entry.EndFill:
@@ -129,9 +129,9 @@ func (m *Machine) keep(k *entry.Keep) Verdict {
 }
 
 // raiseOverJobs carries out entry.RaiseFloor. A queue may have been created or rewound since the leader looked.
-func (m *Machine) raiseOverJobs(t *Topic, from, to entry.Boundary) Verdict {
+func (m *Machine) raiseOverJobs(t *Topic, from, to entry.Boundary, check *entry.CutCheck) Verdict {
 	p, ok := m.pinsAt(t, from)
-	if !ok || p.IsFilling || to.Offset < p.To {
+	if !ok || p.IsFilling || to.Offset < p.To || !m.topics.holds(check) {
 		return Stale
 	}
 	queues := m.topics.frozenQueues(t)
@@ -145,6 +145,7 @@ func (m *Machine) raiseOverJobs(t *Topic, from, to entry.Boundary) Verdict {
 	}
 	p.Filled = to.Offset
 	p.To = to.Offset
+	m.topics.acceptCheck(check, t, to.Position)
 	t.noteFloor(to)
 	m.setPins(t, min(to.Position, t.PositionAfter), p)
 	return Accepted

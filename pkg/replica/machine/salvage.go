@@ -214,6 +214,7 @@ func (s *Salvage) applyControl(data []byte) error {
 		s.Upgrade()
 	}
 	s.needExtension(c.Extension())
+	s.waiveStamps(&c)
 	s.useProvisionalIDs()
 	switch {
 	case c.Cluster != "":
@@ -264,6 +265,7 @@ func (s *Salvage) Finish(index, term uint64) (unnamed []string) {
 	s.begin(index, term)
 	s.Upgrade()
 	s.replaceProvisionalIDs()
+	s.forgetChecks()
 	s.m.kafkaProducers = newKafkaProducers() // a salvage follows no sequences, so each row would refuse its producer's next batch
 	for t := range s.m.Topics() {
 		if s.unnamed[t.ID] {

@@ -242,10 +242,13 @@ func (m *Machine) changeTopic(c *entry.TopicChange, result *Result) Verdict {
 		return m.updateTopic(c, result)
 	case c.Op == entry.Delete:
 		return m.deleteTopic(c, result)
+	case !s.holds(c.Checked):
+		return Stale
 	}
 	// A floor never passes the topic's end (I18).
 	to := entry.Boundary{Position: min(c.Floor, t.PositionAfter), Offset: c.First}
 	t = s.byID.Edit(t.ID)
+	s.acceptCheck(c.Checked, t, to.Position)
 	t.noteFloor(to)
 	m.trim(t, to)
 	s.Changes++

@@ -151,6 +151,15 @@ func (c *cutter) plan(ctx context.Context, b basis, now clock.Time) (plan Plan, 
 // The state machine compares each topic's own settings, which a cut carries. The leader must compare the rest here: the
 // cluster's limits, the topic blocks and dead_age.
 func (l leader) commitCuts(ctx context.Context, b basis, plan *Plan, cuts []entry.Cut, outdated map[string]record.TopicConfig) error {
+	entries, err := checkedEntries(ctx, l.cfg.Catalog, cuts)
+	for i := 0; i < len(entries) && err == nil; i++ {
+		err = l.commitEntry(ctx, b, plan, cuts, outdated, entries[i])
+	}
+	return err
+}
+
+// commitEntry commits one of the entries of commitCuts.
+func (l leader) commitEntry(ctx context.Context, b basis, plan *Plan, cuts []entry.Cut, outdated map[string]record.TopicConfig, data []byte) error {
 	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
 	defer cancel()
 	return l.settled(ctx, func() error {
@@ -163,7 +172,7 @@ func (l leader) commitCuts(ctx context.Context, b basis, plan *Plan, cuts []entr
 		if !l.isCurrent(b) || plan.HasRaisedDeadAge(l.cfg.Catalog, cuts) {
 			return lead.ErrOutdatedPlan
 		}
-		_, err := l.node.Propose(ctx, entry.CutTopics(cuts), "raise the floors of topics")
+		_, err := l.node.Propose(ctx, data, "raise the floors of topics")
 		return err
 	})
 }

@@ -93,8 +93,6 @@ func (k *keeper) check(ctx context.Context, limits Limits, now clock.Time) error
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
-	defer cancel()
 	flagErr := k.setFull(ctx, s)
 	floorErr := k.raiseFloor(ctx, s, limits, now)
 	deadErr := k.forgetDead(ctx, s, uint64(limits.Bytes), queues)
@@ -232,10 +230,15 @@ func (k *keeper) raiseFloor(ctx context.Context, s *keepSurvey, limits Limits, n
 	if err != nil {
 		return err
 	}
+	floors := map[uint64]record.Position{t.ID: to.Position}
+	check, err := k.cfg.Catalog.CheckCuts(ctx, record.BaseTopic(t.Name), floors, time.Now().Add(catalog.IndexPatience))
+	if err != nil {
+		return err
+	}
 	if _, isOutdated := k.cfg.Outdated()[t.Name]; isOutdated && offset > s.floor.Offset {
 		return lead.ErrOutdatedPlan // a topic block was reloaded during the survey
 	}
-	return k.commit(ctx, entry.Keep{Op: entry.RaiseFloor, From: s.floor, To: to})
+	return k.commit(ctx, entry.Keep{Op: entry.RaiseFloor, From: s.floor, To: to, Checked: check})
 }
 
 // admit returns how far the floor may rise towards an offset without passing a reported start.
@@ -341,6 +344,8 @@ func (k *keeper) forgetDead(ctx context.Context, s *keepSurvey, size uint64, que
 	if !isTooLarge || s.dead == 0 || k.topic.IsCopy() { // the jobs of a copy must stay equal to those of its source
 		return nil
 	}
+	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
+	defer cancel()
 	share := min(float64(s.held+s.dead-size)/float64(s.dead), 1)
 	for i, q := range queues {
 		var dead float64
@@ -385,6 +390,11 @@ func (k *keeper) commit(ctx context.Context, change entry.Keep) error {
 	change.Topic = k.topic.Name
 	change.ID = k.topic.ID
 	change.Config = k.topic.Config
-	_, err := k.node.Propose(ctx, entry.ChangeKeep(change), change.String()) // a refusal means that the inputs have changed
-	return err
+	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
+	defer cancel()
+	v, err := k.node.Propose(ctx, entry.ChangeKeep(change), change.String())
+	if err == nil && v == machine.Stale && change.Checked != nil {
+		return lead.ErrOutdatedPlan // the cause may be a cut in another partition, which makes no new check of this one due
+	}
+	return err // any other refusal means that the inputs have changed
 }

@@ -114,6 +114,18 @@ func Message[T comparable](c *Codec, number protowire.Number, v *T, fields func(
 	}
 }
 
+// Optional is a field with a nested message that may be absent.
+func Optional[T any](c *Codec, number protowire.Number, v **T, fields func(*T, *Codec)) {
+	if !c.isReading {
+		if *v != nil {
+			appendMessage(c, number, *v, fields)
+		}
+	} else if c.takeTag(number, protowire.BytesType) {
+		*v = new(T)
+		c.require(Read(c.takeBytes(), *v, fields) == nil)
+	}
+}
+
 // List is a repeated field with at most limit messages.
 func List[S ~[]T, T any](c *Codec, number protowire.Number, list *S, limit int, fields func(*T, *Codec)) {
 	if !c.isReading {
