@@ -222,7 +222,7 @@ func (s *session) write(ctx context.Context, resp *nodev1.ReadResponse, more inb
 			case p != nil && p.target.GetWritten(): // a restored source may use the id of the old copy again
 				return errReplan
 			}
-			b.Keys = keysOf(t)
+			b.Keys = s.current.keysOf(t)
 			bindings = append(bindings, b)
 		}
 		for _, b := range resp.GetBatches() {

@@ -8,12 +8,18 @@ import (
 
 // This file has the rules for topics with keys. DESIGN.md has the reasons.
 
-func keysOf(t *nodev1.MirrorTopic) entry.SourceKeys {
-	c := t.GetCompaction()
-	return entry.SourceKeys{
-		Clean: record.Offset(c.GetClean()), Horizon: record.Offset(c.GetHorizon()), Through: record.Offset(c.GetThrough()),
-		DoubtfulBefore: record.Offset(c.GetDoubtfulBefore()),
+// keysOf returns those of a topic's offsets that the target can store.
+func (c *comparison) keysOf(t *nodev1.MirrorTopic) entry.SourceKeys {
+	k := t.GetCompaction()
+	keys := entry.SourceKeys{
+		Clean: record.Offset(k.GetClean()), Horizon: record.Offset(k.GetHorizon()), Through: record.Offset(k.GetThrough()),
+		DoubtfulBefore: record.Offset(k.GetDoubtfulBefore()),
 	}
+	if c.target.GetFormat() >= entry.Format5 {
+		keys.DoubtfulBefore = max(keys.DoubtfulBefore, record.Offset(t.GetDoubtfulBefore()))
+		keys.RevivedBefore = record.Offset(t.GetRevivedBefore())
+	}
+	return keys
 }
 
 // tombstonesOf returns the offsets for the tombstones of format 5. They are zero if the target cannot store them.
@@ -46,8 +52,10 @@ func (p *pair) clean() uint64 {
 }
 
 // hasOutdatedKeys reports whether the target must learn of a compaction or of doubtful records in the source.
-func (p *pair) hasOutdatedKeys() bool {
-	lacksDoubt := keysOf(p.source).DoubtfulBefore > keysOf(p.target).DoubtfulBefore
+func (c *comparison) hasOutdatedKeys(p *pair) bool {
+	source := c.keysOf(p.source)
+	target := c.keysOf(p.target)
+	lacksDoubt := source.DoubtfulBefore > target.DoubtfulBefore || source.RevivedBefore > target.RevivedBefore
 	return lacksDoubt || p.clean() != p.target.GetOrigin().GetClean() || p.lacksHorizon(p.source.GetCompaction())
 }
 

@@ -345,12 +345,12 @@ func (c *comparison) isBindingNeeded(p *pair) bool {
 	}
 	o := p.target.GetOrigin()
 	hasOutdatedSettings := c.configOf(p.source) != apiconf.FromNode(o) || p.hasOutdatedAppendOnlyFrom() || c.hasOutdatedKafkaSettings(p)
-	hasOutdatedKeys := p.hasOutdatedKeys() || c.hasOutdatedTombstones(p)
+	hasOutdatedKeys := c.hasOutdatedKeys(p) || c.hasOutdatedTombstones(p)
 	return p.source.GetNext() > o.GetSeen() || hasOutdatedKeys || hasOutdatedSettings || p.awaitsGrowth()
 }
 
 func (c *comparison) binding(p *pair) entry.Binding {
-	keys := keysOf(p.source)
+	keys := c.keysOf(p.source)
 	keys.Through = 0 // it concerns the copy only once a stream reaches a compacted range
 	return entry.Binding{
 		Name: p.name, SourceID: p.source.GetId(), TargetID: p.target.GetId(),

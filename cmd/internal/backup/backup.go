@@ -197,6 +197,7 @@ func exportTopic(t *nodev1.BackupTopic) export.Topic {
 		Config: apiconf.FromNode(t), ID: t.GetId(), Floor: record.Offset(t.GetFloor()),
 		Clean: record.Offset(t.GetClean()), Horizon: record.Offset(t.GetHorizon()), AppendOnlyFrom: record.Offset(t.GetAppendOnlyFrom()),
 		DoubtfulBefore: record.Offset(t.GetDoubtfulBefore()),
+		RevivedBefore:  record.Offset(t.GetRevivedBefore()),
 		KafkaSettings:  record.KafkaSettings(t.GetKafkaSettings()),
 		LargestPart:    t.GetLargestPart(),
 

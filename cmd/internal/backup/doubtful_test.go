@@ -25,11 +25,17 @@ func TestARestoreKnowsWhichRecordsAreDoubtful(t *testing.T) {
 	log := clustertest.Dial(t, c)
 	_, err := log.Topic("t").CreateWith(ctx, client.TopicSettings{Keys: new(client.KeysHistory), Partitions: new(uint32(2))})
 	require.NoError(t, err)
-	for _, name := range []string{"t:0", "t:0", "t:1", "t:0"} {
-		_, err := log.Topic(name).Produce(ctx, &logv1.Record{Key: []byte("k")})
+	_, err = log.Topic("plain").CreateWith(ctx, client.TopicSettings{Partitions: new(uint32(2))})
+	require.NoError(t, err)
+	for _, w := range [][2]string{{"t:0", "deleted"}, {"t:0", "k"}, {"t:1", "k"}, {"t:0", "other"}, {"plain:0", "k"}, {"plain:1", "k"}, {"plain:0", "other"}} {
+		_, err := log.Topic(w[0]).Produce(ctx, &logv1.Record{Key: []byte(w[1])})
 		require.NoError(t, err)
 	}
-	_, err = log.Topic("t:1").Trim(ctx, 1)
+	_, err = log.Topic("t:1").Key("deleted").Delete(ctx, "")
+	require.NoError(t, err)
+	_, err = log.Topic("t:1").Trim(ctx, 2)
+	require.NoError(t, err)
+	_, err = log.Topic("plain:1").Trim(ctx, 1)
 	require.NoError(t, err)
 	_, err = log.Topic("t:1").Produce(ctx, &logv1.Record{Key: []byte("k")})
 	require.NoError(t, err)
@@ -54,8 +60,11 @@ func TestARestoreKnowsWhichRecordsAreDoubtful(t *testing.T) {
 		}
 		return nil
 	}))
-	require.Equal(t, map[string]record.Offset{"t": 3, "t:1": 2}, tombstones)
+	require.Equal(t, map[string]record.Offset{"t": 3, "t:1": 3}, tombstones)
 	for name, file := range map[string][]byte{"backup": backup.Bytes(), "export": exported.Bytes()} {
-		require.EqualValues(t, 2, restoreAndExport(t, file, "t").Topics[0].DoubtfulBefore, name)
+		restored := restoreAndExport(t, file, "t").Topics[0]
+		require.EqualValues(t, 2, restored.DoubtfulBefore, name)
+		require.EqualValues(t, 1, restored.RevivedBefore, name)
+		require.EqualValues(t, 1, restoreAndExport(t, file, "plain").Topics[0].DoubtfulBefore, "%s: the topic may get keys later", name)
 	}
 }

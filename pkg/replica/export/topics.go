@@ -24,6 +24,7 @@ type Topic struct {
 	AppendOnlyFrom record.Offset // as in machine.Topic
 	KafkaSettings  record.KafkaSettings
 	DoubtfulBefore record.Offset // as in machine.PartitionKeys
+	RevivedBefore  record.Offset // as in machine.PartitionKeys
 	LargestPart    uint32        // no batch of the export is larger; 0: none exceeds 1 MiB
 	// EndsWithErasedKey says that the last record is the tombstone of an erased key, which may expire although it is the last.
 	EndsWithErasedKey bool
@@ -34,7 +35,8 @@ func (t *Topic) extension() entry.Extension {
 	if t.EndsWithErasedKey {
 		return entry.TombstonesExtension
 	}
-	return entry.Newest(entry.RowExtension(t.Name, t.Config, t.KafkaSettings), entry.SizeExtension(t.LargestPart))
+	doubts := entry.DoubtsExtension(t.Config, t.DoubtfulBefore, t.RevivedBefore)
+	return entry.Newest(entry.RowExtension(t.Name, t.Config, t.KafkaSettings), entry.SizeExtension(t.LargestPart), doubts)
 }
 
 // checkSize returns an error unless t can have a batch of count records with that many bytes.
@@ -156,6 +158,7 @@ func (t *Topic) fields(c *row.Codec) {
 	row.Int(c, 11, &t.DoubtfulBefore)
 	row.Int(c, 12, &t.LargestPart)
 	c.Bool(13, &t.EndsWithErasedKey)
+	row.Int(c, 14, &t.RevivedBefore)
 }
 
 func appendTopic(b []byte, t Topic, v uint32) []byte {

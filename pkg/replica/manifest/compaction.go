@@ -91,7 +91,7 @@ type Compacted struct {
 	CoversPins bool           // the pass has begun in format 4
 	NullsSince uint64         // the topic must still have it as Nulls.Since
 
-	DoubtfulBefore record.Offset // as in machine.PartitionKeys; only an import sets it
+	DoubtfulBefore record.Offset // as in machine.PartitionKeys; only the imports of v0.4 set it
 }
 
 // MaxCompacted is the most topics that a swap compacts.

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
@@ -11,7 +12,9 @@ import (
 func (x *exporter) findDoubtful() (map[uint64]record.Offset, error) {
 	partitions := make(map[string][]*machine.Topic)
 	for t := range x.records.m.Topics() {
-		if base := record.BaseTopic(t.Name); t.HasPartitionedKeys() {
+		// A topic may get keys after the import. Only the programs that know format 5 can import its doubts.
+		mayNeedDoubts := t.HasKeys() || x.records.m.Format() >= entry.Format5
+		if base := record.BaseTopic(t.Name); mayNeedDoubts && t.Config.IsPartitioned() {
 			partitions[base] = append(partitions[base], &t)
 		}
 	}
@@ -19,7 +22,7 @@ func (x *exporter) findDoubtful() (map[uint64]record.Offset, error) {
 	search := *x
 	search.topics = nil
 	for _, t := range x.topics {
-		if end := machine.OverlapOf(slices.Values(partitions[record.BaseTopic(t.Name)])).DoubtEnd; end > t.Floor {
+		if end := machine.OverlapOf(slices.Values(partitions[record.BaseTopic(t.Name)])).DoubtEnd; end > t.Floor && t.HasRecords() {
 			t.Floor = end
 			t.Lowest = t.Next
 			search.topics = append(search.topics, t)
@@ -34,4 +37,24 @@ func (x *exporter) findDoubtful() (map[uint64]record.Offset, error) {
 		offsets[t.ID] = t.Lowest
 	}
 	return offsets, err
+}
+
+// restoreDoubts gives the partitions what their source knew of its cuts. It needs format 5. Each gets a checked cut that deletes
+// nothing.
+func (i *importer) restoreDoubts() error {
+	if err := i.flush(); err != nil {
+		return err
+	}
+	for _, t := range i.x.Header.Topics {
+		if t.DoubtfulBefore == 0 && t.RevivedBefore == 0 {
+			continue
+		}
+		first, _ := i.m.Topic(record.BaseTopic(t.Name))
+		made, _ := i.m.Topic(t.Name)
+		check := entry.CutCheck{Topic: first.ID, Doubts: []entry.Doubts{{Partition: made.ID, DoubtfulBefore: t.DoubtfulBefore, RevivedBefore: t.RevivedBefore}}}
+		if err := i.append(entry.ChangeTopic(entry.TopicChange{Op: entry.Trim, Name: t.Name, Checked: &check})); err != nil {
+			return err
+		}
+	}
+	return nil
 }

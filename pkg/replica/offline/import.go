@@ -176,7 +176,7 @@ func (i *importer) run(id string) error {
 			return err
 		}
 	}
-	for _, step := range []func() error{i.skipToFloors, i.finishEntry, i.restoreHorizons, i.createConsumers, i.endFills, i.upgrade, i.flush, i.checkpoint} {
+	for _, step := range []func() error{i.skipToFloors, i.finishEntry, i.restoreHorizons, i.createConsumers, i.endFills, i.upgrade, i.restoreDoubts, i.flush, i.checkpoint} {
 		if err := step(); err != nil {
 			return err
 		}
@@ -192,9 +192,8 @@ func (i *importer) restoreHorizons() error {
 	}
 	var cleans, horizons []manifest.Compacted
 	for _, t := range i.x.Header.Topics {
-		if made, _ := i.m.Topic(t.Name); t.Clean > 0 || t.DoubtfulBefore > 0 {
+		if made, _ := i.m.Topic(t.Name); t.Clean > 0 {
 			c := manifest.Compacted{Topic: made.ID, Mode: t.Config.Keys, Compaction: manifest.Compaction{Clean: min(t.Clean, t.Next)}}
-			c.DoubtfulBefore = min(t.DoubtfulBefore, t.Next)
 			cleans = append(cleans, c)
 			c.Horizon = min(t.Horizon, c.Clean)
 			if c.Horizon > 0 && c.Horizon == c.Clean {

@@ -147,11 +147,18 @@ func (s *Service) snapshot(ctx context.Context, req *nodev1.PlanBackupRequest, c
 			// An older program cannot save it. That is no reason to stop its backups: erasing the key again has the same effect.
 			row.EndsWithErasedKey = t.EndsWithErasedKey() && req.GetExportVersion() >= export.VersionOf(entry.TombstonesExtension)
 			row.Through = uint64(t.ReadEnd())
+		}
+		// An older program can save only the doubts of a topic with keys, and not which of them concern deleted keys.
+		savesAllDoubts := req.GetExportVersion() >= export.VersionOf(entry.CheckedCutExtension)
+		if savesAllDoubts || t.HasKeys() {
 			doubtful, err := s.Catalog.DoubtfulBefore(t)
 			if err != nil {
 				return snap, err
 			}
 			row.DoubtfulBefore = uint64(doubtful)
+		}
+		if savesAllDoubts {
+			row.RevivedBefore = uint64(t.Keys.Partition.RevivedBefore)
 		}
 		if t.HasPins() {
 			// Unfinished jobs keep records below the floor. A backup from the floor would lose these jobs.

@@ -181,13 +181,17 @@ func (s *Service) describeTopic(t catalog.Topic, req *nodev1.DescribeRequest, li
 		d.FirstPin = new(uint64(t.Pins.From))
 		d.Filling = t.Pins.IsFilling
 	}
+	doubtful, err := s.Catalog.DoubtfulBefore(t)
+	if err != nil {
+		return nil, err
+	}
+	if s.Catalog.Format() >= entry.Format5 {
+		d.DoubtfulBefore = uint64(doubtful)
+		d.RevivedBefore = uint64(t.Keys.Partition.RevivedBefore)
+	}
 	if t.HasKeys() {
 		k := s.keysOf(&t)
 		d.Compaction = &nodev1.MirrorCompaction{Clean: uint64(k.Clean), Horizon: uint64(k.Horizon), Through: uint64(k.Through)}
-		doubtful, err := s.Catalog.DoubtfulBefore(t)
-		if err != nil {
-			return nil, err
-		}
 		d.Compaction.DoubtfulBefore = uint64(doubtful)
 		now := s.Catalog.KeysOf(t.ID) // after k, so that no clean offset comes without the MinHorizon that it needs
 		d.Compaction.NullsEnd = uint64(now.Nulls.End)
