@@ -42,6 +42,7 @@ func (w *world) check() {
 		s := seen[t.name]
 		w.noteAssumedStart(t)
 		w.checkRecords(t, s)
+		w.noteCuts(t)
 		w.checkWriters(t, s)
 		w.checkKey(t, s)
 		w.checkCursors(t, s)

@@ -56,6 +56,7 @@ type topic struct {
 	format         *int   // the cluster's
 	appendOnlyFrom uint64
 	start          reportedStart
+	cuts           cutHistory
 	requests       []*logv1.NewJob // those of the last Jobs.Add
 }
 

@@ -17,6 +17,7 @@ import (
 type wholeKey struct {
 	found     *logv1.KeyResult // nil: the key does not exist
 	isRefused bool
+	scanned   scannedKey
 }
 
 func (s *seenTopic) readWholeKey(ctx context.Context, c *client.Client) error {
@@ -24,8 +25,12 @@ func (s *seenTopic) readWholeKey(ctx context.Context, c *client.Client) error {
 	if s.Name != base+":0" || s.Keys == logv1.KeyMode_KEY_MODE_UNSPECIFIED {
 		return nil
 	}
+	scanned, err := scanKey(ctx, c.Topic(base), s.key)
+	if err != nil {
+		return err
+	}
 	found, err := c.Topic(base).Key(s.key).Find(ctx)
-	s.whole = &wholeKey{found, apierr.ReasonOf(err) == apierr.ReasonPartitioned}
+	s.whole = &wholeKey{found, apierr.ReasonOf(err) == apierr.ReasonPartitioned, scanned}
 	if s.whole.isRefused || apierr.ReasonOf(err) == apierr.ReasonKeyNotFound {
 		return nil
 	}
@@ -52,6 +57,7 @@ func (w *world) checkWholeKey(first *topic, s *seenTopic) {
 			mayRefuse = mayRefuse || w.mayBeDoubtful(t, r)
 		}
 	}
+	w.checkScannedKey(first, s, holder, latest)
 	exists := latest != nil && latest.isReadable() && !latest.isTombstone
 	found := s.whole.found
 	switch {
@@ -69,10 +75,14 @@ func (w *world) checkWholeKey(first *topic, s *seenTopic) {
 	}
 }
 
-// mayBeDoubtful follows: a read is refused only if "another partition has lost records, and now begins after the key's value".
+// mayBeDoubtful follows: a read is refused only after a cut has deleted "a key's newest record". Where the leader has not looked
+// the keys up, it is enough that another partition has lost records, and now begins after the value.
 func (m *model) mayBeDoubtful(t *topic, r *item) bool {
 	if !r.isReadable() || r.isTombstone || r.replacedBy != nil {
 		return false
+	}
+	if !m.hasUncheckedCuts(t) {
+		return m.hasOutdatedFrom(t, r.offset)
 	}
 	return slices.ContainsFunc(m.siblingsOf(t), func(other *topic) bool {
 		oldest := other.firstFrom(0)

@@ -14,7 +14,7 @@ import (
 var stories = []func(w *world, t *topic, detour func() bool){
 	sharedAge, pinnedJobs, pinnedKeys, droppedJobs, deadJobs, deadLetters, deletedKeys, busyKey, fullCluster, disputedLimits, disputedKeys, agreedBlock, lowQuotas,
 	auditTrail, periodicJobs, settledLetters, overlappingBatches, formatSwitch,
-	changingPolicy, laggingCompaction, disputedLag, growingTopic, movedKeys, splitMajority, busyNeighbour,
+	changingPolicy, laggingCompaction, disputedLag, growingTopic, movedKeys, cutKeys, splitMajority, busyNeighbour,
 	groupCleanup, uniqueJobs, forgottenJobs, returningJobs, replayedTopic, lateCompaction,
 }
 

@@ -1,0 +1,112 @@
+package deletions
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/client"
+	"github.com/logd-io/logd/pkg/record"
+)
+
+// This file has the rules for a partition that loses records, from "Keys in several partitions" in docs/reference/limits.md
+// (K4, K5). What a cut may delete does not depend on them, so checkRecords judges that as in any topic.
+
+// cutHistory tells whether the leader has looked up the keys of all records that a partition has lost.
+type cutHistory struct {
+	lowest       uint64    // at the last check
+	uncheckedAt  time.Time // the last check at which it had records that the leader would not have looked up
+	hasUnchecked bool
+}
+
+// indexingTime is how long after a switch of the format, or after a topic gets keys, its index may be incomplete.
+const indexingTime = time.Minute
+
+func (w *world) noteCuts(t *topic) {
+	h := &t.cuts
+	if isChecking := w.format >= 5 && t.config.Keys != record.NoKeys; !isChecking && len(t.records) > 0 {
+		h.uncheckedAt = time.Now()
+	}
+	mayBeUnchecked := !h.uncheckedAt.IsZero() && w.checkedAt.Sub(h.uncheckedAt) < indexingTime
+	h.hasUnchecked = h.hasUnchecked || t.lowest > h.lowest && mayBeUnchecked
+	h.lowest = t.lowest
+}
+
+func (m *model) hasUncheckedCuts(t *topic) bool {
+	return slices.ContainsFunc(m.partitionsOf(t.base()), func(p *topic) bool { return p.cuts.hasUnchecked })
+}
+
+// hasOutdatedFrom reports whether t has had a value, at an offset or later, whose key has lost a later record in another
+// partition. That value "and those before it" may be doubtful.
+func (m *model) hasOutdatedFrom(t *topic, offset uint64) bool {
+	return slices.ContainsFunc(t.records[offset:], func(v *item) bool {
+		wasValue := !v.isTombstone || !v.changedAt.IsZero()
+		return wasValue && slices.ContainsFunc(m.siblingsOf(t), func(other *topic) bool {
+			return slices.ContainsFunc(other.withKey(v.key), func(r *item) bool { return r.offset < other.lowest && r.step >= v.step })
+		})
+	})
+}
+
+// scannedKey is what a reader of the whole topic concludes about a key.
+type scannedKey struct {
+	exists, isRefused bool
+}
+
+func scanKey(ctx context.Context, t *client.Topic, key string) (s scannedKey, _ error) {
+	err := t.Scan(ctx, client.Range{}, func(r *logv1.Record) error {
+		if string(r.Key) == key {
+			s.exists = !r.Tombstone
+		}
+		return nil
+	})
+	s.isRefused = apierr.ReasonOf(err) == apierr.ReasonPartitioned
+	if s.isRefused {
+		return s, nil
+	}
+	return s, err
+}
+
+// checkScannedKey follows: if the lost record is a tombstone, "streams, lists and cursors" of the bare name stop too. latest is
+// the key's last append, in the partition holder.
+func (w *world) checkScannedKey(first *topic, s *seenTopic, holder *topic, latest *item) {
+	partitions := w.partitionsOf(first.name)
+	hasLostTombstone := slices.ContainsFunc(partitions, func(t *topic) bool {
+		return slices.ContainsFunc(t.records[:t.lowest], func(r *item) bool { return r.isTombstone })
+	})
+	hasOutdated := slices.ContainsFunc(partitions, func(t *topic) bool { return w.hasOutdatedFrom(t, 0) })
+	// A null value that was cut before it became a tombstone has deleted nothing.
+	isDeleted := latest != nil && latest.isTombstone && latest.changedAt.IsZero()
+	switch scanned := s.whole.scanned; {
+	case w.hasUncheckedCuts(first):
+	case scanned.isRefused && hasLostTombstone && hasOutdated:
+		w.counts["revived key"]++
+	case scanned.isRefused:
+		w.violation("cannot be read", "all of %s", first.name)
+	case scanned.exists && isDeleted && latest.offset < holder.lowest:
+		w.violation("exists again", "key %s in a scan of %s, after the loss of %s", s.key, first.name, describeRecord(holder, latest))
+	}
+}
+
+// cutKeys cuts a partition twice: first only a key that no other has, and then the tombstone of a value that stays.
+func cutKeys(w *world, t *topic, detour func() bool) {
+	w.alterConfigs(t, pairs{cleanupPolicy: "compact,delete"}, false)
+	w.produceKafka(t, withValue(keys[0]), withValue(keys[1]))
+	w.createPartitions(t, 2)
+	added := w.topics[t.name+":1"]
+	if added == nil {
+		return
+	}
+	w.produceKafka(added, withValue(keys[2]))
+	w.deleteRecords(added, -1)
+	w.checkEachKey()
+	w.produceKafka(added, withNullValue(keys[1]))
+	if detour() {
+		return
+	}
+	w.deleteRecords(added, -1)
+	w.checkEachKey()
+	w.deleteWholeKey(t, keys[1])
+	w.checkEachKey()
+}
