@@ -108,6 +108,7 @@ type Catalog struct {
 	queues       *consumerTree // those consumers that are queues
 	groups       groupIndex
 	watches      partitionWatches
+	readerWaits  readerWaits
 	journal      journal
 	// The slots describe the log if it ends at one of these two positions.
 	published, staged record.Position

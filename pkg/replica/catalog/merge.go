@@ -63,6 +63,28 @@ type mergedPartition struct {
 
 	// A backward merge ends at lowest. Its next step tries to read window offsets.
 	lowest, window record.Offset
+	// If hasStop is set, a forward merge ends before stop.
+	stop    record.Offset
+	hasStop bool
+}
+
+// end returns the offset at which a forward merge ends for now.
+func (p *mergedPartition) end() record.Offset {
+	if p.hasStop {
+		return min(p.stop, p.ReadEnd())
+	}
+	return p.ReadEnd()
+}
+
+// clip drops the records from p.stop on. The first batch begins below it.
+func (p *mergedPartition) clip(batches []record.Batch) []record.Batch {
+	for i := 0; p.hasStop && i < len(batches); i++ {
+		if b := &batches[i]; b.Next() >= p.stop {
+			*b = b.Within(b.First, p.stop)
+			return batches[:i+1]
+		}
+	}
+	return batches
 }
 
 type pooledBatch struct {
@@ -146,7 +168,7 @@ func (m *merge) hasUnread(p *mergedPartition) bool {
 	case m.isBackward:
 		return p.offset > p.lowest
 	}
-	return p.offset < p.ReadEnd()
+	return p.offset < p.end()
 }
 
 // frontier returns the lowest head, or noRank if all partitions are read.
@@ -187,7 +209,6 @@ func (m *merge) nextLarge(p *mergedPartition) (_ rank, ok bool) {
 func (m *merge) endsPageAt(p *mergedPartition, isLargeNext bool) bool {
 	first, ok := m.pool.Min()
 	hasFinal := ok && first.rank <= p.head
-	// The page's bookmark needs the offsets of all partitions.
 	return hasFinal && p.isLocated && (isLargeNext || record.IsLarge(len(first.Records)))
 }
 
@@ -241,7 +262,7 @@ func (m *merge) step(p *mergedPartition, stepBytes int, bound rank) error {
 	if err != nil {
 		return err
 	}
-	m.collectAll(p, batches, bound)
+	m.collectAll(p, p.clip(batches), bound)
 	return nil
 }
 

@@ -20,6 +20,8 @@ var (
 	ErrTombstonesMissed = errors.New("tombstones expired before they were read")
 	// ErrBookmark refuses a bookmark that is malformed, or comes from another cluster or another query.
 	ErrBookmark = errors.New("invalid bookmark")
+	// ErrAhead reports that the reader or its bookmark has seen entries that this node has yet to apply.
+	ErrAhead = fmt.Errorf("%w: the reader is ahead of it", ErrRestoring)
 )
 
 // AllPartitions is the Partition of a Query for a whole topic.
@@ -30,6 +32,7 @@ type Query struct {
 	Cluster   string // the cluster's id. Positions mean other records in another cluster, such as a mirror's target
 	Topic     string // without a partition's suffix
 	Partition int    // a number, or AllPartitions
+	TopicID   uint64 // if not 0, one of the partitions must have this id
 
 	// Backward reverses the order of the batches. The records within a batch stay in ascending order.
 	Backward bool
@@ -39,8 +42,19 @@ type Query struct {
 	Position record.Position
 	// Offsets has an offset for some partitions, by number. The others are read whole. If it is not nil, Position is ignored.
 	Offsets map[int]record.Offset
-	// Bookmark, if not empty, continues an earlier reader. The other fields must be as they were for that one, apart from
-	// Position and Patience. The offsets of 1,000 partitions would not fit into a bookmark.
+
+	// From and Until narrow the range at its older and its newer end. They exclude Offsets. With Until, a forward reader
+	// does not follow the topic.
+	From  Point
+	Until *Point
+	// Offset, if not 0, continues a forward reader of partition 0 from before the topic grew. So all records of the other
+	// partitions are due. Clean is that reader's lowest clean offset, if it knows one. They exclude Offsets and From.
+	Offset record.Offset
+	Clean  *record.Offset
+
+	// Bookmark, if not empty, continues an earlier reader. Cluster, Topic, Partition, Backward and Offsets must be as they were
+	// for that one, since the offsets of 1,000 partitions would not fit into a bookmark. It replaces the other starts, and it
+	// replaces Until if both have an end.
 	Bookmark string
 
 	Patience pack.Patience
@@ -68,10 +82,16 @@ type Reader struct {
 	logEnd     record.Position // the moment of the last lookup
 	view       *View           // from before the oldest batch in the pool was read
 
+	span     readerSpan
+	hasBegun bool // the span is resolved, and the first partitions are added
+
 	// position divides the records that Read has returned from those that it has not.
-	position record.Position
-	resumed  *readerBookmark // it is nil once the reader is known to have missed nothing since that bookmark
-	bookmark readerBookmark  // after the last page
+	position   record.Position
+	resumed    *readerBookmark // it is nil once the reader is known to have missed nothing since that bookmark
+	cleanIndex uint64          // as in readerBookmark
+	bookmark   readerBookmark  // after the last page
+	page       pageMarks
+	header     []byte // of its bookmarks
 }
 
 // readPartition is what a Reader knows of a partition besides the merge's progress.
@@ -88,6 +108,7 @@ type readPartition struct {
 // NewReader returns a reader. It reads nothing yet, and its only error is ErrBookmark.
 func (c *Catalog) NewReader(q Query) (*Reader, error) {
 	r := &Reader{c: c, query: q, merge: newMerge(c, q.Backward), partitions: make(map[int]*readPartition), position: q.Position}
+	r.header = bookmarkHeader(&q)
 	if q.Offsets != nil {
 		r.position = 0
 		if q.Backward {
@@ -95,9 +116,14 @@ func (c *Catalog) NewReader(q Query) (*Reader, error) {
 		}
 	}
 	if q.Bookmark == "" {
+		r.span = newSpan(&q)
 		return r, nil
 	}
-	b, err := parseBookmark(q.Bookmark, &q)
+	b, err := parseBookmark(q.Bookmark, r.header)
+	if err != nil {
+		return nil, err
+	}
+	r.span, err = resumeSpan(&q, &b)
 	if err != nil {
 		return nil, err
 	}
@@ -105,20 +131,28 @@ func (c *Catalog) NewReader(q Query) (*Reader, error) {
 	r.bookmark = b
 	r.topicID = b.topicID
 	r.position = b.position
+	r.cleanIndex = b.cleanIndex
 	return r, nil
 }
 
-// Bookmark returns an opaque text with which another reader continues after the last page, on any node of the cluster. It has
-// at most 108 characters, all safe in a URL. Before the first successful Read, it is the bookmark of the query.
-func (r *Reader) Bookmark() string {
-	if r.bookmark.topicID == 0 {
-		return ""
+// Partitions returns the id of the first partition, and the count of partitions, as of the last Read.
+func (r *Reader) Partitions() (firstID uint64, count int) {
+	first := math.MaxInt
+	for number, p := range r.partitions {
+		if number < first {
+			first = number
+			firstID = p.ID
+		}
+		count = max(count, number+1)
 	}
-	return r.bookmark.encode(&r.query)
+	return firstID, count
 }
 
+// LogEnd returns the position up to which the last Read has looked at the log.
+func (r *Reader) LogEnd() record.Position { return r.logEnd }
+
 // Read returns the next batches: at least one, and otherwise at most maxBytes. A page may be short, as where the packs end.
-// Read returns none only at the end of the topic, and does not wait for more.
+// Read returns none only at the end of the topic or the range, and does not wait for more.
 // The buffer function may provide the memory, as in Catalog.Read.
 //
 // Besides the errors above, it returns those of Catalog.Read, and ErrNotFound once the topic is deleted. After an error, Read
@@ -128,12 +162,15 @@ func (r *Reader) Read(maxBytes int, buffer func(int) []byte) ([]PartitionBatch, 
 		if err := r.lookUp(); err != nil {
 			return nil, err
 		}
+		if err := r.locateAll(); err != nil {
+			return nil, err
+		}
 		if p := r.soleSource(); p != nil {
 			page, err := r.readDirectly(p, maxBytes, buffer)
 			if len(page) > 0 || err != nil {
 				return page, err
 			}
-			continue // it has only found the offset, or passed holes
+			continue // it has only passed holes
 		}
 		fillErr := r.fill(maxBytes)
 		view := r.c.View()
@@ -149,7 +186,7 @@ func (r *Reader) Read(maxBytes int, buffer func(int) []byte) ([]PartitionBatch, 
 func (r *Reader) lookUp() error {
 	// A node that lags has lower floors and horizons, so its sums could cancel out a loss.
 	if r.resumed != nil && r.c.Version() < r.resumed.index {
-		return ErrRestoring
+		return ErrAhead
 	}
 	if r.merge.pool.Len() == 0 {
 		r.view = r.c.View()
@@ -163,16 +200,15 @@ func (r *Reader) lookUp() error {
 		r.position = r.logEnd
 	}
 	if r.logEnd < r.position { // the records up to the position have yet to come, and would be taken for later ones
-		return ErrRestoring
+		return ErrAhead
 	}
-	isFirst := len(r.partitions) == 0
+	isFirst := !r.hasBegun
 	if isFirst {
-		if err := r.checkOffsets(topics); err != nil {
+		if err := r.begin(topics); err != nil {
 			return err
 		}
 	}
 	for _, t := range topics {
-		t = t.with(r.query.Patience)
 		switch p := r.partitions[partitionOf(t.Name)]; {
 		case p == nil:
 			r.add(t, isFirst)
@@ -201,6 +237,13 @@ func (r *Reader) findPartitions() (topics []Topic, err error) {
 	if err != nil {
 		return nil, err
 	}
+	hasID := func(t Topic) bool { return t.ID == r.query.TopicID }
+	if !r.hasBegun && r.query.TopicID != 0 && !slices.ContainsFunc(topics, hasID) {
+		return nil, ErrNotFound
+	}
+	for i := range topics {
+		topics[i] = topics[i].with(r.query.Patience)
+	}
 	// Partition 0 cannot stand for the topic, since a topic of dead letters may get it after other partitions.
 	id := slices.MinFunc(topics, func(a, b Topic) int { return cmp.Compare(a.ID, b.ID) }).ID
 	r.topicID = cmp.Or(r.topicID, id)
@@ -210,13 +253,25 @@ func (r *Reader) findPartitions() (topics []Topic, err error) {
 	return topics, nil
 }
 
+// begin finds the range in the partitions that the topic has at first.
+func (r *Reader) begin(topics []Topic) error {
+	if err := r.resolveSpan(topics); err != nil {
+		return err
+	}
+	if err := r.checkOffsets(topics); err != nil {
+		return err
+	}
+	r.hasBegun = true
+	return nil
+}
+
 // checkOffsets refuses a start outside a partition, or in a partition that does not exist.
 func (r *Reader) checkOffsets(topics []Topic) error {
-	for number, offset := range r.query.Offsets {
+	for number, offset := range r.span.starts {
 		i, exists := slices.BinarySearchFunc(topics, number, func(t Topic, number int) int { return partitionOf(t.Name) - number })
 		var err error
 		if exists {
-			err = r.checkOffset(topics[i].with(r.query.Patience), offset)
+			err = r.checkOffset(topics[i], offset)
 		} else if offset > 0 {
 			err = ErrNotFound
 		}
@@ -244,12 +299,17 @@ func (r *Reader) checkOffset(t Topic, offset record.Offset) error {
 // add starts a partition. isFirst is false for one that the topic has got while the reader ran.
 func (r *Reader) add(t Topic, isFirst bool) {
 	p := &readPartition{lowestClean: t.Keys.Clean}
-	start, hasStart := r.query.Offsets[partitionOf(t.Name)]
+	start, hasStart := r.span.starts[partitionOf(t.Name)]
+	if r.query.Clean != nil && r.resumed == nil && partitionOf(t.Name) == 0 {
+		p.lowestClean = min(p.lowestClean, *r.query.Clean)
+	}
 	switch {
 	case !isFirst:
 		// Forward, all its records are due, so a start by position could hide that retention has deleted some. Backward, none is.
 		p.mergedPartition = r.merge.addAtOffset(t, 0, r.position)
 		r.partitions[p.number] = p
+		r.setStop(p.mergedPartition)
+		r.merge.move(p.mergedPartition, p.offset, p.head)
 		return
 	case hasStart && r.resumed == nil:
 		p.mergedPartition = r.merge.addAtOffset(t, start, r.position)
@@ -257,28 +317,40 @@ func (r *Reader) add(t Topic, isFirst bool) {
 		p.mergedPartition = r.merge.addAtPosition(t, r.position)
 	}
 	r.partitions[p.number] = p
+	r.setStop(p.mergedPartition)
 	if p.isLocated {
 		r.noteStart(p)
 	}
 }
 
-// locate finds the first offset of a partition that begins at a position.
-func (r *Reader) locate(p *readPartition) error {
-	if err := r.merge.locate(p.mergedPartition); err != nil {
-		return err
+// locateAll finds the first offsets of the partitions that begin at a position. Every bookmark needs all of them.
+func (r *Reader) locateAll() error {
+	var search parallelSearch
+	for _, p := range r.partitions {
+		if p.isLocated {
+			continue
+		}
+		err := r.merge.locate(p.mergedPartition)
+		if err == nil {
+			r.noteStart(p)
+		} else if !search.goesOnAfter(err) {
+			return r.explain(p.mergedPartition, err)
+		}
 	}
-	r.noteStart(p)
-	return nil
+	return search.pending
 }
 
 // noteStart follows the search for a partition's first offset. A resumed reader may not yet have reached the start that the
 // query gives the partition.
 func (r *Reader) noteStart(p *readPartition) {
 	offset := p.offset
-	if start, ok := r.query.Offsets[p.number]; ok && r.query.Backward {
+	if start, ok := r.span.starts[p.number]; ok && r.query.Backward {
 		offset = min(offset, start)
 	} else if ok {
 		offset = max(offset, start)
+	}
+	if p.hasStop && r.span.until.last > 0 { // the position passes the records that are left out, which is no loss
+		offset = min(offset, p.stop)
 	}
 	r.merge.move(p.mergedPartition, offset, p.head)
 	p.returned = offset
@@ -297,9 +369,6 @@ func (r *Reader) soleSource() *readPartition {
 
 // readDirectly reads a page from one partition into the caller's memory, without a copy.
 func (r *Reader) readDirectly(p *readPartition, maxBytes int, buffer func(int) []byte) ([]PartitionBatch, error) {
-	if !p.isLocated {
-		return nil, r.locate(p)
-	}
 	batches, err := r.c.ReadFrom(p.Topic, p.offset, maxBytes, buffer)
 	if err != nil {
 		return nil, r.explain(p.mergedPartition, err)
@@ -308,6 +377,7 @@ func (r *Reader) readDirectly(p *readPartition, maxBytes int, buffer func(int) [
 	if err != nil {
 		return nil, err
 	}
+	batches = p.clip(batches)
 	page := make([]PartitionBatch, 0, len(batches))
 	head := p.head
 	for _, b := range batches {
@@ -351,13 +421,7 @@ func (r *Reader) fill(maxBytes int) error {
 		if m.endsPageAt(p, isLargeNext) {
 			break
 		}
-		var err error
-		if p.isLocated {
-			err = m.step(p, stepBytes, bound)
-		} else {
-			err = r.locate(r.partitions[p.number])
-		}
-		switch {
+		switch err := m.step(p, stepBytes, bound); {
 		case pack.IsPending(err):
 			// Go on with the other partitions, so that the requests to the bucket run in parallel.
 			pendingErr = cmp.Or(pendingErr, err)
@@ -387,7 +451,7 @@ func (r *Reader) explain(p *mergedPartition, err error) error {
 func (r *Reader) takePage(view *View, fillErr error) ([]PartitionBatch, error) {
 	first, ok := r.merge.pool.Min()
 	hasFinal := ok && first.rank <= r.merge.frontier()
-	if fillErr != nil && (!hasFinal || !r.areAllLocated()) {
+	if fillErr != nil && !hasFinal {
 		return nil, fillErr
 	}
 	horizons, err := r.checkNothingMissed()
@@ -403,15 +467,6 @@ func (r *Reader) takePage(view *View, fillErr error) ([]PartitionBatch, error) {
 	return page, nil
 }
 
-func (r *Reader) areAllLocated() bool {
-	for _, p := range r.partitions {
-		if !p.isLocated {
-			return false
-		}
-	}
-	return true
-}
-
 // finishPage notes that the caller gets a page, and makes the bookmark that follows it.
 func (r *Reader) finishPage(page []PartitionBatch, horizonSum uint64) {
 	m := r.merge
@@ -423,24 +478,53 @@ func (r *Reader) finishPage(page []PartitionBatch, horizonSum uint64) {
 	end := m.rankAt(r.logEnd)
 	if m.isBackward {
 		end = m.rankAt(0)
+	} else if r.span.until != nil {
+		end = m.rankAt(min(r.logEnd, r.span.until.position))
 	}
+	start := r.position
 	r.position = m.positionAt(max(reached, min(m.frontier(), end)))
+	if len(page) > 0 {
+		begin, _ := m.span(&page[0].Batch)
+		start = m.positionAt(begin)
+	}
 
+	marks := &r.page
+	marks.start = r.span.mark(readerBookmark{topicID: r.topicID, position: start, index: r.c.stagedIndex(), horizonSum: horizonSum, cleanIndex: r.cleanIndex})
+	marks.start.offsetSum = r.offsetSum()
+	marks.floors = marks.floors[:0]
+	for _, p := range r.partitions {
+		// With the current floor, the bookmark would vouch for a deletion that the reader has not met yet.
+		if p.startFloor > start && !m.isBackward {
+			marks.floors = append(marks.floors, p.startFloor)
+		}
+	}
 	// A hole does not move returned. A resumed reader finds its offsets by position, and may then stand before that hole again.
+	marks.offsetSums = make([]uint64, len(page))
+	sum := marks.start.offsetSum
 	for i := range page {
-		r.partitions[page[i].Partition].returned = page[i].Next()
+		p := r.partitions[page[i].Partition]
+		sum += uint64(page[i].Next() - p.returned)
+		marks.offsetSums[i] = sum
+		p.returned = page[i].Next()
 	}
 	for _, p := range r.partitions {
 		if p.PositionAfter <= r.position {
-			p.returned = p.ReadEnd()
+			p.returned = p.end()
 		}
 	}
-	r.bookmark = readerBookmark{topicID: r.topicID, position: r.position, index: r.c.stagedIndex(), horizonSum: horizonSum}
-	for _, p := range r.partitions {
-		r.bookmark.offsetSum += uint64(p.returned)
-		// With the current floor, the bookmark would vouch for a deletion that the reader has not met yet.
-		r.bookmark.floorSum += distance(r.position, p.startFloor)
+	r.bookmark = r.bookmarkAt(r.position, r.offsetSum())
+	if len(page) == 0 && r.bookmark.until.last == 0 { // the range is complete, so its bookmark can begin the next one
+		r.bookmark.hasUntil = 0
+		r.bookmark.until = bound{}
 	}
+}
+
+// offsetSum returns the sum, over all partitions, of the first offset that the reader has not got.
+func (r *Reader) offsetSum() (sum uint64) {
+	for _, p := range r.partitions {
+		sum += uint64(p.returned)
+	}
+	return sum
 }
 
 // distance returns how far a floor lies beyond a position, or 0.

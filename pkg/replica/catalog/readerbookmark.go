@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"bytes"
 	"encoding/base64"
 	"encoding/binary"
 	"fmt"
@@ -17,7 +18,7 @@ import (
 //
 // The text is URL-safe base64, without padding, of these bytes. The numbers are uvarints.
 //
-//	version | hash of the cluster's id (8) | hash of the query (8) | the six numbers below | CRC-32 of all that (4)
+//	version | hash of the cluster's id (8) | hash of the query (8) | the numbers below | CRC-32 of all that (4)
 type readerBookmark struct {
 	topicID    uint64
 	position   record.Position
@@ -25,33 +26,95 @@ type readerBookmark struct {
 	offsetSum  uint64 // over all partitions, of the first offset that the reader has not got
 	floorSum   uint64 // over all partitions, of how far the floor was beyond the position
 	horizonSum uint64 // over all partitions, of the horizon
+	// cleanIndex names an entry. The reader has got each tombstone that had taken effect by then, or has not got the records
+	// that it deletes. So it may miss those tombstones (K2). 0: no such entry is known.
+	cleanIndex uint64
+
+	firstOffset record.Offset // Query.Offset
+	from, until bound         // as far as they still matter
+	hasUntil    uint64        // 0 or 1
 }
 
 const (
 	bookmarkVersion = 1
-	// maxBookmarkText is the length of the text if each number has ten bytes.
-	maxBookmarkText = 108
+	// maxBookmarkText is the length of the text if each number is as long as it can be.
+	maxBookmarkText = 203
 )
 
-func (b *readerBookmark) numbers() []*uint64 {
-	return []*uint64{&b.topicID, (*uint64)(&b.position), &b.index, &b.offsetSum, &b.floorSum, &b.horizonSum}
+func (b *readerBookmark) numbers() [14]*uint64 {
+	return [...]*uint64{
+		&b.topicID, (*uint64)(&b.position), &b.index, &b.offsetSum, &b.floorSum, &b.horizonSum, &b.cleanIndex, (*uint64)(&b.firstOffset),
+		(*uint64)(&b.from.position), &b.from.last, &b.from.offsetSum, (*uint64)(&b.until.position), &b.until.last, &b.hasUntil,
+	}
 }
 
-func (b *readerBookmark) encode(q *Query) string {
-	data := []byte{bookmarkVersion}
-	data = binary.BigEndian.AppendUint64(data, xxhash.Sum64String(q.Cluster))
-	data = binary.BigEndian.AppendUint64(data, q.hash())
+// bookmarkHeader returns the bytes that precede the numbers in each bookmark of a query.
+func bookmarkHeader(q *Query) []byte {
+	data := binary.BigEndian.AppendUint64([]byte{bookmarkVersion}, xxhash.Sum64String(q.Cluster))
+	return binary.BigEndian.AppendUint64(data, q.hash())
+}
+
+func (r *Reader) appendBookmark(text []byte, b readerBookmark) []byte {
+	data := append(r.page.scratch[:0], r.header...)
 	for _, n := range b.numbers() {
 		data = binary.AppendUvarint(data, *n)
 	}
 	data = binary.BigEndian.AppendUint32(data, crc32.ChecksumIEEE(data))
-	return base64.RawURLEncoding.EncodeToString(data)
+	r.page.scratch = data
+	return base64.RawURLEncoding.AppendEncode(text, data)
+}
+
+// pageMarks is what it takes to make the bookmark for any record of the last page.
+type pageMarks struct {
+	start      readerBookmark    // before the page, without floorSum
+	offsetSums []uint64          // after each batch
+	floors     []record.Position // those of the partitions' start floors that lie beyond start
+	scratch    []byte
+}
+
+// bookmarkAt returns the bookmark at a position of the last page.
+func (r *Reader) bookmarkAt(position record.Position, offsetSum uint64) readerBookmark {
+	b := r.page.start
+	b.position = position
+	b.offsetSum = offsetSum
+	for _, floor := range r.page.floors {
+		b.floorSum += distance(position, floor)
+	}
+	if !r.query.Backward && position >= b.from.position { // each partition has reached its start
+		b.from = bound{}
+	}
+	return b
+}
+
+// Bookmark returns an opaque text with which another reader continues after the last page, on any node of the cluster. It has
+// at most 203 characters, all safe in a URL. Before the first successful Read, it is the bookmark of the query.
+func (r *Reader) Bookmark() string {
+	if r.bookmark.topicID == 0 {
+		return ""
+	}
+	return string(r.appendBookmark(nil, r.bookmark))
+}
+
+// AppendBookmarkBefore appends the bookmark with which another reader begins with the last page.
+func (r *Reader) AppendBookmarkBefore(text []byte) []byte {
+	return r.appendBookmark(text, r.bookmarkAt(r.page.start.position, r.page.start.offsetSum))
+}
+
+// AppendBookmarkAfter appends the bookmark with which another reader continues after the record at an offset of page[i]. The
+// page is the last one. Backward, that reader continues with the offset below.
+func (r *Reader) AppendBookmarkAfter(text []byte, page []PartitionBatch, i int, offset record.Offset) []byte {
+	b := &page[i]
+	if r.query.Backward { // it checks no sums
+		return r.appendBookmark(text, r.bookmarkAt(b.PositionOf(offset), 0))
+	}
+	unread := uint64(b.Next() - (offset + 1))
+	return r.appendBookmark(text, r.bookmarkAt(b.PositionOf(offset)+1, r.page.offsetSums[i]-unread))
 }
 
 var errMalformedBookmark = fmt.Errorf("%w: it is incomplete or was changed; pass it exactly as you got it", ErrBookmark)
 
-// parseBookmark returns the bookmark that a reader of the same query has made.
-func parseBookmark(text string, q *Query) (b readerBookmark, _ error) {
+// parseBookmark returns the bookmark that a reader with the header own has made.
+func parseBookmark(text string, own []byte) (b readerBookmark, _ error) {
 	const header, trailer = 1 + 8 + 8, 4
 	if len(text) > maxBookmarkText {
 		return b, errMalformedBookmark
@@ -66,9 +129,9 @@ func parseBookmark(text string, q *Query) (b readerBookmark, _ error) {
 		return b, errMalformedBookmark
 	case data[0] != bookmarkVersion:
 		return b, fmt.Errorf("%w: it has version %d, and this node knows only %d; upgrade the node", ErrBookmark, data[0], bookmarkVersion)
-	case binary.BigEndian.Uint64(data[1:]) != xxhash.Sum64String(q.Cluster):
+	case !bytes.Equal(data[1:9], own[1:9]):
 		return b, fmt.Errorf("%w: it comes from another cluster; begin again without it", ErrBookmark)
-	case binary.BigEndian.Uint64(data[9:]) != q.hash():
+	case !bytes.Equal(data[9:header], own[9:]):
 		return b, fmt.Errorf("%w: it belongs to another topic, partition, direction or start; repeat those of the first request", ErrBookmark)
 	}
 	rest := data[header:]
@@ -80,7 +143,7 @@ func parseBookmark(text string, q *Query) (b readerBookmark, _ error) {
 		*n = value
 		rest = rest[size:]
 	}
-	if len(rest) > 0 || b.topicID == 0 {
+	if len(rest) > 0 || b.topicID == 0 || b.hasUntil > 1 {
 		return readerBookmark{}, errMalformedBookmark
 	}
 	return b, nil

@@ -3,11 +3,25 @@ package catalog
 import (
 	"fmt"
 
+	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
 // This file finds out whether a Reader has missed something. A running reader knows its offset in each partition. A bookmark
 // has only sums over all partitions, which suffice because offsets, floors and horizons never fall.
+
+// TombstonesMissedError is ErrTombstonesMissed with the reader's place.
+type TombstonesMissedError struct {
+	Partition int
+	Offset    record.Offset
+}
+
+func (e *TombstonesMissedError) Error() string {
+	return fmt.Sprintf("partition %d, offset %d: %v", e.Partition, e.Offset, ErrTombstonesMissed)
+}
+
+func (e *TombstonesMissedError) Unwrap() error { return ErrTombstonesMissed }
 
 // checkNothingMissed runs after the reads of a page, since a deletion between an earlier check and a read would go unnoticed.
 // It returns the sum of the partitions' horizons, for the bookmark.
@@ -25,22 +39,47 @@ func (r *Reader) checkNothingMissed() (horizonSum uint64, _ error) {
 			return 0, ErrNotFound
 		}
 		if r.resumed == nil && s.staged.Keys.HasPassed(p.returned, p.lowestClean) {
-			return 0, fmt.Errorf("partition %d, offset %d: %w", p.number, p.returned, ErrTombstonesMissed)
+			return 0, &TombstonesMissedError{p.number, p.returned}
 		}
 		horizonSum += uint64(s.staged.Keys.Horizon)
 	}
-	if r.resumed == nil {
-		return horizonSum, nil
+	if r.resumed != nil {
+		if err := r.checkResumed(horizonSum); err != nil {
+			return 0, err
+		}
+		r.restoreCleanOffsets()
+		r.resumed = nil
 	}
-	if err := r.checkResumed(horizonSum); err != nil {
-		return 0, err
-	}
-	// The bookmark does not tell the clean offsets of the earlier reads. Where it matters, they were at least the horizon.
-	for _, p := range r.partitions {
-		p.lowestClean = r.c.byID[p.ID].staged.Keys.Horizon
-	}
-	r.resumed = nil
+	r.advanceCleanIndex()
 	return horizonSum, nil
+}
+
+// restoreCleanOffsets replaces the clean offsets of the reads before the bookmark, which that does not tell; mu is held.
+func (r *Reader) restoreCleanOffsets() {
+	for _, p := range r.partitions {
+		k := &r.c.byID[p.ID].staged.Keys
+		p.lowestClean = k.Horizon // where it matters, or checkResumed would have refused
+		if r.mayMiss(k.Expiry.AgingIndex) {
+			p.lowestClean = max(k.Horizon, k.Aging)
+		}
+	}
+}
+
+// mayMiss reports whether the reader needs none of the unread tombstones that had taken effect by the entry with that index.
+func (r *Reader) mayMiss(index uint64) bool { return r.cleanIndex > 0 && index <= r.cleanIndex }
+
+// advanceCleanIndex notes the current entry if the reader needs no tombstone that has taken effect so far; mu is held. That is
+// so at its first page, and whenever it has passed all clean offsets. Otherwise a reader of many weeks would count as slow.
+func (r *Reader) advanceCleanIndex() {
+	if r.c.Format() < entry.Format5 { // the partitions do not store their indexes yet
+		return
+	}
+	for _, p := range r.partitions {
+		if max(p.returned, p.lowestClean) < r.c.byID[p.ID].staged.Keys.Clean {
+			return
+		}
+	}
+	r.cleanIndex = r.c.applied
 }
 
 // checkResumed compares the partitions with the bookmark; mu is held.
@@ -48,23 +87,31 @@ func (r *Reader) checkNothingMissed() (horizonSum uint64, _ error) {
 // For example, a bookmark at position 500 was made with the offsets 20 and 30, and has the sum 50. A trim then deletes the second
 // partition up to offset 34. The first records from position 500 on now have the offsets 20 and 34, so 4 offsets have vanished.
 func (r *Reader) checkResumed(horizonSum uint64) error {
-	var offsetSum uint64
-	for _, p := range r.partitions {
-		offsetSum += uint64(p.returned)
-	}
-	vanished := record.Offset(offsetSum - min(offsetSum, r.resumed.offsetSum))
+	offsetSum := r.offsetSum()
+	// With slack, each partition may begin lower than it did. That must not cancel out a loss.
+	highestSum := offsetSum + r.span.slack*uint64(len(r.partitions))
+	vanished := record.Offset(highestSum - min(highestSum, r.resumed.offsetSum))
 	// Compaction makes offsets vanish too, but loses nothing.
 	if vanished > 0 && r.hasFloorPassedBookmark() {
-		return fmt.Errorf("up to %d after the bookmark: %w", vanished, ErrRecordsMissed)
+		sums := &commitlog.OutOfRangeError{Offset: r.resumed.offsetSum, Lowest: highestSum}
+		for _, p := range r.partitions {
+			sums.Next += uint64(p.Next)
+		}
+		sums.Next = max(sums.Next, sums.Lowest)
+		return fmt.Errorf("in the sum of all partitions: %w: %w", ErrRecordsMissed, sums)
 	}
 	if horizonSum == r.resumed.horizonSum { // no tombstone has expired since
 		return nil
 	}
 	for _, p := range r.partitions {
+		k := &r.c.byID[p.ID].staged.Keys
+		if p.PositionAfter <= r.resumed.position || r.mayMiss(k.Expiry.HorizonIndex) {
+			continue
+		}
 		// Any of the vanished offsets may be in this partition, and may have been a tombstone.
 		offset := p.returned - min(p.returned, vanished)
-		if r.c.byID[p.ID].staged.Keys.Horizon > offset {
-			return fmt.Errorf("partition %d, offset %d: %w", p.number, offset, ErrTombstonesMissed)
+		if k.Horizon > offset {
+			return &TombstonesMissedError{p.number, offset}
 		}
 	}
 	return nil
