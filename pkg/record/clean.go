@@ -37,6 +37,14 @@ func (c *CleanOffset) Admit(at Offset, read CleanState) bool {
 	return read.Horizon <= max(at, c.lowest)
 }
 
+// Lowest returns the offset with which another stream resumes, or nil if the reader has read nothing.
+func (c *CleanOffset) Lowest() *uint64 {
+	if !c.isSet {
+		return nil
+	}
+	return new(uint64(c.lowest))
+}
+
 // IsUnsent reports whether the client has yet to learn the offset.
 func (c *CleanOffset) IsUnsent() bool { return c.hasKeys && !c.isSent }
 

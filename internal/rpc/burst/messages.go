@@ -39,6 +39,24 @@ type Messages struct {
 	count int
 }
 
+// Parse returns a copy of the burst that [Messages.Encode] has encoded, or false if data is malformed. The account pays for
+// the copy until the caller frees it.
+func Parse(account *membudget.Account, data []byte) (_ Messages, ok bool) {
+	count := 0
+	for rest := data; len(rest) > 0; count++ {
+		if len(rest) < prefixBytes || rest[0] != 0 || uint64(binary.BigEndian.Uint32(rest[1:])) > uint64(len(rest)-prefixBytes) {
+			return Messages{}, false
+		}
+		rest = rest[endOf(rest, 0):]
+	}
+	if count == 0 {
+		return Messages{data: mem.SliceBuffer(nil)}, true
+	}
+	buf := buffers.Pool.Get(len(data))
+	copy(*buf, data)
+	return Messages{account.Share(buf), count}, true
+}
+
 // Count returns the number of messages.
 func (m Messages) Count() int { return m.count }
 
@@ -128,6 +146,9 @@ func (b *Builder) Join(size int, encode func([]byte) []byte) {
 	b.extend(encode)
 	b.joined++
 }
+
+// EndJoin makes the next Join begin another message.
+func (b *Builder) EndJoin() { b.joined = 0 }
 
 // begin adds an empty message. The first one gets a buffer of the given capacity.
 func (b *Builder) begin(capacity int) {

@@ -31,6 +31,7 @@ type request interface {
 	GetWithHoles() bool
 	GetWithTimes() bool
 	GetWithBatches() bool
+	GetAllPartitions() *logv1.TopicRange
 }
 
 // Consume handles Log.Consume. It sets *servedBy to the id of the node that was asked last.

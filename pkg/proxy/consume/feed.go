@@ -80,7 +80,8 @@ func (h *hub) startFeed(t *tail) (*feed, error) {
 // run fetches records, starting at the given offset, and ends the feed when fetching ends.
 func (g *feed) run(ctx context.Context, offset record.Offset) {
 	defer g.cancel()
-	p := &fetch{feed: g, nextOffset: offset, lastMinPosition: g.minPosition, memory: g.account.Reserve(membudget.Streams)}
+	p := &fetch{feed: g, nextOffset: offset, lastMinPosition: g.minPosition}
+	p.memory = g.account.Reserve(membudget.Streams)
 	defer p.memory.Release()
 	p.chunks = chunkBuilder{withTimes: g.hub.key.withTimes, withBatches: g.hub.key.withBatches, msgs: burst.Builder{Account: g.account}}
 	err := p.run(ctx)

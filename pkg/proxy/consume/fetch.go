@@ -4,13 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"sync/atomic"
-	"time"
 
 	"google.golang.org/grpc"
 
-	"github.com/logd-io/logd/internal/limits/membudget"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/proxy/relay"
 	"github.com/logd-io/logd/pkg/proxy/route"
@@ -35,9 +32,8 @@ type fetch struct {
 	home            homeNode
 	chunks          chunkBuilder // its open chunk ends at nextOffset
 
-	memory    membudget.Reservation // for the open stream; memory.go has the rules
-	turnStart time.Time             // when a stream was last opened with a reservation
-	hasAlarm  atomic.Bool           // a timer will wake awaitReaders
+	fetchMemory             // memory.go has the rules
+	hasAlarm    atomic.Bool // a timer will wake awaitReaders
 }
 
 // run fetches until ctx ends or an error is final, and returns the error for the clients.
@@ -62,12 +58,7 @@ func (p *fetch) run(ctx context.Context) error {
 		before := p.nextOffset
 		err = p.fetchFrom(ctx, r, up)
 		if p.nextOffset != before {
-			// Progress ends the series of failures. A long stream would otherwise run out of nodes, and reach the
-			// longest backoff.
-			r.tried = r.tried[:0]
-			r.leaderOnly = false
-			r.rounds = 0
-			r.failingSince = nil
+			r.noteProgress()
 		}
 		if p.reserveAfter(ctx, err) {
 			opened = false
@@ -101,65 +92,12 @@ func (p *fetch) run(ctx context.Context) error {
 
 // fetchFrom fetches from one node until the stream fails or should move to another node, and returns the reason.
 func (p *fetch) fetchFrom(ctx context.Context, r *reader, up route.Upstream) (err error) {
-	svc := p.hub.fan.svc
 	ctx, end := p.startSpan(ctx, up.ID())
 	defer func() { end(err) }()
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	release := up.Acquire()
-	defer release()
 	p.servedBy = up.ID()
-	interval, done := svc.pacer.begin(r.topic)
-	defer done()
-	defer svc.leaving.notify(r, up, func() { cancel(errClosed) })()
-	responded := svc.expectResponse(0)
-	defer responded()
-	stallTimeout := svc.cfg.StallTimeout + 2*(interval-heartbeat)
-	stall := startSilenceTimer(up, stallTimeout, maxTransferTime, func() { cancel(errStalled) })
-	defer stall.stop()
-
-	causeOf := func(err error) error {
-		if cause := context.Cause(ctx); errors.Is(cause, errStalled) || errors.Is(cause, errClosed) {
-			return cause
-		}
-		if errors.Is(err, io.EOF) {
-			return errClosed
-		}
-		return err
-	}
-	cs, err := up.Conn().NewStream(svc.relay.ForCluster(ctx), &fetchDesc, r.topic.methods().stream, relay.NodeCodec(), p.sizeLimit())
-	if err != nil {
-		return causeOf(err)
-	}
 	req := r.topic.request(p.nextOffset, p.lastMinPosition, waitForPosition)
-	req.MaxBytes = uint32(svc.cfg.FetchBytes)
-	req.HeartbeatMs = uint32(interval.Milliseconds())
-	// The first receive returns the reason of a failed send.
-	if err := cs.SendMsg(req); err == nil {
-		_ = cs.CloseSend()
-	}
-	var m relay.ReceivedMessage
-	defer func() { m.Free() }()
 	first := true
-	for {
-		stall.restart()
-		if context.Cause(ctx) != nil {
-			return causeOf(context.Cause(ctx))
-		}
-		if err := cs.RecvMsg(&m); err != nil {
-			return causeOf(err)
-		}
-		responded()
-		if r.hasToLeave(up) { // whether the node sent records or a heartbeat
-			return errClosed
-		}
-		r.chosen = p.home.moveTarget(r, up)
-		if r.chosen != nil {
-			return errRebalance
-		}
-		// The fetch does not receive while it waits for slow readers, so that time must not count as a stall of the
-		// node.
-		stall.stop()
+	return r.follow(ctx, up, &p.home, req, p.sizeLimit(), func(ctx context.Context, m *relay.ReceivedMessage) error {
 		before := p.nextOffset
 		state := record.CleanStateOf(m.Bytes())
 		err := record.EachBatch(m.Bytes(), func(b record.Batch) error {
@@ -186,10 +124,8 @@ func (p *fetch) fetchFrom(ctx context.Context, r *reader, up route.Upstream) (er
 		if err := p.awaitReaders(ctx); err != nil {
 			return err
 		}
-		if err := p.checkTurn(p.nextOffset == before); err != nil {
-			return err
-		}
-	}
+		return p.checkTurn(p.account, p.nextOffset == before)
+	})
 }
 
 // addBatch puts the records of b into chunks, and publishes the full ones. b must continue at the cursor. The first batch of a

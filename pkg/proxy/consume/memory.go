@@ -37,9 +37,15 @@ var (
 	errPaused    = errors.New("all readers are busy")
 )
 
+// fetchMemory is the reservation for the open stream of a fetch.
+type fetchMemory struct {
+	memory    membudget.Reservation
+	turnStart time.Time // when a stream was last opened with a reservation
+}
+
 // sizeLimit returns the limit for the messages of the next stream. Without a reservation, a fetch follows small
 // records as they are appended.
-func (p *fetch) sizeLimit() grpc.CallOption {
+func (p *fetchMemory) sizeLimit() grpc.CallOption {
 	if !p.isReserved() {
 		if !p.memory.TrySpare(fetchBytes) {
 			return relay.SmallOnly
@@ -52,27 +58,47 @@ func (p *fetch) sizeLimit() grpc.CallOption {
 	return relay.AnySize
 }
 
-func (p *fetch) isReserved() bool { return p.memory.Size() > 0 }
+func (p *fetchMemory) isReserved() bool { return p.memory.Size() > 0 }
 
 // checkTurn returns an error if the fetch should release its reservation after a message.
-func (p *fetch) checkTurn(isHeartbeat bool) error {
+func (p *fetchMemory) checkTurn(account *membudget.Account, isHeartbeat bool) error {
 	switch {
 	case !p.isReserved() || time.Since(p.turnStart) < turnTime:
-	case isHeartbeat && (p.memory.Size() > fetchBytes || !p.account.HasSpare(membudget.Streams)):
+	case isHeartbeat && (p.memory.Size() > fetchBytes || !account.HasSpare(membudget.Streams)):
 		return errIdle
-	case p.account.IsShort(membudget.Streams):
+	case account.IsShort(membudget.Streams):
 		return errNeedsTurn
 	}
 	return nil
+}
+
+// mustPause reports whether a fetch that has waited so long for its readers must close its stream.
+func (p *fetchMemory) mustPause(account *membudget.Account, waited time.Duration) bool {
+	mustYield := waited >= turnTime && (!p.isReserved() || account.IsShort(membudget.Streams))
+	return waited >= pauseAfter || mustYield
+}
+
+// releaseAfter ends the reservation of a stream that has ended with the reason why. If that reason was about memory, it
+// returns true, and how much the next stream must wait for.
+func (p *fetchMemory) releaseAfter(why error) (needed int, isAboutMemory bool) {
+	wasReserved := p.isReserved()
+	p.memory.Release()
+	switch {
+	case errors.Is(why, errIdle), errors.Is(why, errPaused):
+		return 0, true
+	case largerecord.Needed(why) > 0:
+		return fetchBytes + largeCopies*largerecord.Needed(why), true
+	case errors.Is(why, errNeedsTurn), !wasReserved && relay.IsTooLarge(why):
+		return fetchBytes, true
+	}
+	return 0, false
 }
 
 // awaitReaders waits until a reader wants another chunk. The node fills the stream's window meanwhile, so it returns
 // errPaused if that takes long, or if the fetch has no memory for it.
 func (p *fetch) awaitReaders(ctx context.Context) error {
 	for began := time.Now(); !p.isWanted(); {
-		waited := time.Since(began)
-		mustYield := waited >= turnTime && (!p.isReserved() || p.account.IsShort(membudget.Streams))
-		if waited >= pauseAfter || mustYield {
+		if p.mustPause(p.account, time.Since(began)) {
 			return errPaused
 		}
 		if !p.hasAlarm.Swap(true) { // one timer serves many chunks
@@ -91,25 +117,19 @@ func (p *fetch) awaitReaders(ctx context.Context) error {
 // reserveAfter prepares the reservation for the next stream, after the last one has ended with the reason why. It
 // returns whether that reason was about memory. It blocks until the fetch may go on, or ctx ends.
 func (p *fetch) reserveAfter(ctx context.Context, why error) bool {
-	wasReserved := p.isReserved()
-	p.memory.Release()
-	switch {
-	case errors.Is(why, errIdle):
-	case errors.Is(why, errPaused):
+	needed, isAboutMemory := p.releaseAfter(why)
+	if errors.Is(why, errPaused) {
 		p.dropRing()
 		for !p.isWanted() {
 			if wait.For(ctx, p.wake) != nil {
 				break
 			}
 		}
-	case largerecord.Needed(why) > 0:
-		p.reserve(ctx, fetchBytes+largeCopies*largerecord.Needed(why))
-	case errors.Is(why, errNeedsTurn), !wasReserved && relay.IsTooLarge(why):
-		p.reserve(ctx, fetchBytes)
-	default:
-		return false
 	}
-	return true
+	if needed > 0 {
+		p.reserve(ctx, needed)
+	}
+	return isAboutMemory
 }
 
 // reserve blocks until the fetch has size bytes, or ctx ends.

@@ -87,7 +87,8 @@ func (svc *Service) stream(source topic, req request, clean record.CleanOffset, 
 	t.cursor = record.Offset(req.GetOffset())
 	t.clean = clean
 	t.withHoles = req.GetWithHoles()
-	err = t.run(ctx, svc, hubKey{principal: principal, routing: routingKey(ctx), topic: source, withTimes: req.GetWithTimes(), withBatches: req.GetWithBatches()})
+	key := hubKey{principal: principal, routing: routingKey(ctx), topic: source, withTimes: req.GetWithTimes(), withBatches: req.GetWithBatches()}
+	err = t.serve(ctx, svc, key, req)
 	hasReachedSent := ok && t.started && t.seenPosition >= sent
 	if named && hasReachedSent {
 		s.Learn(sent) // a delivered record proves that the position exists
@@ -98,11 +99,29 @@ func (svc *Service) stream(source topic, req request, clean record.CleanOffset, 
 	return err
 }
 
-func (t *tail) run(ctx context.Context, svc *Service, key hubKey) error {
+// serve reads one partition through a shared feed, or relays a stream of all. A naive client, which begins at offset 0 and
+// knows nothing of holes, changes from the first to the second when the topic turns out to have several partitions.
+func (t *tail) serve(ctx context.Context, svc *Service, key hubKey, req request) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	stop := context.AfterFunc(svc.relay.Draining(), func() { cancel(apierr.Draining{}) })
 	defer stop()
+	if all := req.GetAllPartitions(); all != nil {
+		return t.relayRange(ctx, svc, key, all)
+	}
+	isNaive := t.ownership == nil && t.cursor == 0 && !t.withHoles && t.clean.Lowest() == nil
+	err := t.run(ctx, cancel, svc, key)
+	if !isNaive || apierr.ReasonOf(err) != apierr.ReasonPartitioned {
+		return err
+	}
+	if t.hub != nil {
+		key = t.hub.key // it has the topic's id
+	}
+	return t.relayWhole(ctx, svc, key, nil)
+}
+
+// run delivers the records of one partition.
+func (t *tail) run(ctx context.Context, cancel context.CancelCauseFunc, svc *Service, key hubKey) error {
 	if t.ownership != nil {
 		if err := t.beginAtCursor(ctx, cancel, &key); err != nil {
 			return t.clientError(ctx, err)
@@ -134,7 +153,7 @@ func (t *tail) run(ctx context.Context, svc *Service, key hubKey) error {
 			c.release()
 			return apierr.TombstonesMissed{Topic: key.topic.String(), Offset: uint64(t.cursor)}
 		}
-		t.noteSource(c)
+		t.noteSource(c.servedBy, c.endPosition)
 		switch {
 		case c.isHole() && t.withHoles:
 			t.cursor = c.next - 1 // its response takes the last step
@@ -153,16 +172,16 @@ func (t *tail) run(ctx context.Context, svc *Service, key hubKey) error {
 	}
 }
 
-// noteSource notes the node and the position of c, whose records the client gets next.
-func (t *tail) noteSource(c *chunk) {
-	if c.servedBy != t.servedBy {
-		t.servedBy = c.servedBy
-		relay.NoteServed(t.downstream.Context(), c.servedBy)
+// noteSource notes the node and the end position of the records that the client gets next.
+func (t *tail) noteSource(node string, end record.Position) {
+	if node != t.servedBy {
+		t.servedBy = node
+		relay.NoteServed(t.downstream.Context(), node)
 	}
 	// The session advances before the records are sent: as soon as the client has one, it may
 	// read through any connection.
-	t.session.Advance(c.endPosition)
-	t.seenPosition = c.endPosition
+	t.session.Advance(end)
+	t.seenPosition = end
 }
 
 // charge counts bytes against the client's rate limit.

@@ -19,6 +19,12 @@ func (c Caller) ForPartition(name string) (_ Caller, row string) {
 	return c, row
 }
 
+// ForAllPartitions undoes ForPartition, for a call that goes on when its topic grows.
+func (c Caller) ForAllPartitions() Caller {
+	c.bareTopic = ""
+	return c
+}
+
 // PermitPartition is Permit, ForPartition and CheckPartition.
 func (c Caller) PermitPartition(name string) (_ Caller, row string, _ error) {
 	c, err := c.Permit(name)

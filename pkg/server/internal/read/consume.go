@@ -118,7 +118,10 @@ func (s *Service) StreamLog(stream grpc.ServerStream) error {
 	if err := call.ReceiveRequest(stream, &req); err != nil {
 		return err
 	}
-	return s.streamFrom(stream, s.logRead(call.CallerOf(stream.Context()), &req))
+	return s.StreamTopic(&logv1.TopicConsumeRequest{
+		Topic: record.DefaultTopic, Offset: req.GetOffset(), Linearizable: req.GetLinearizable(), CleanOffset: req.CleanOffset,
+		WithHoles: req.GetWithHoles(), WithTimes: req.GetWithTimes(), WithBatches: req.GetWithBatches(), AllPartitions: req.GetAllPartitions(),
+	}, stream)
 }
 
 // StreamTopic handles a Topics.ConsumeStream without a cursor.
@@ -126,6 +129,11 @@ func (s *Service) StreamTopic(req *logv1.TopicConsumeRequest, stream grpc.Server
 	q, err := s.topicRead(call.CallerOf(stream.Context()), req)
 	if err != nil {
 		return err
+	}
+	_, namesPartition := record.ResolveTopic(req.GetTopic())
+	isNaive := !namesPartition && req.GetOffset() == 0 && !req.GetWithHoles() && req.CleanOffset == nil
+	if isNaive || req.GetAllPartitions() != nil {
+		return s.streamWhole(stream, q, req)
 	}
 	return s.streamFrom(stream, q)
 }
@@ -172,10 +180,15 @@ func (s *Service) SendCursor(ctx context.Context, snd *call.Sender, h *dispatch.
 
 // streamFrom sends the records from q.offset on, until the stream ends.
 func (s *Service) streamFrom(stream grpc.ServerStream, q readCall) error {
-	respond := responder{extra: record.MaxOffsetField, finish: func(to []byte, _ record.Offset) []byte { return q.clean.AppendUnsent(to) }}
+	respond := q.plainResponder()
 	return s.followTopic(stream, &q, 0, progress.DefaultWait, func(ctx context.Context, snd *call.Sender) error {
 		return s.sendNextRecords(ctx, snd, &q, respond)
 	})
+}
+
+// plainResponder returns the responder of a stream without a cursor.
+func (q *readCall) plainResponder() responder {
+	return responder{extra: record.MaxOffsetField, finish: func(to []byte, _ record.Offset) []byte { return q.clean.AppendUnsent(to) }}
 }
 
 // responder completes the ConsumeResponses of a stream.
@@ -192,6 +205,11 @@ func (s *Service) sendNextRecords(ctx context.Context, snd *call.Sender, q *read
 	if err := q.wait(ctx, q.offset); err != nil {
 		return err
 	}
+	return s.sendExistingRecords(ctx, snd, q, respond)
+}
+
+// sendExistingRecords is sendNextRecords once the record at q.offset exists.
+func (s *Service) sendExistingRecords(ctx context.Context, snd *call.Sender, q *readCall, respond responder) error {
 	if _, err := q.by.Rates.WaitRead(ctx, q.by.Principal, 0); err != nil {
 		return err
 	}

@@ -44,6 +44,14 @@ type fetchCall struct {
 // readBytes returns the most that one read of the call takes from the disk.
 func (f *fetchCall) readBytes() int { return max(fetchBytes(f.req.GetMaxBytes()), f.largestPart()) }
 
+// heartbeat returns how long the call's stream may be silent.
+func (f *fetchCall) heartbeat() time.Duration {
+	if ms := f.req.GetHeartbeatMs(); ms != 0 {
+		return min(max(call.Millis(ms), minHeartbeat), progress.MaxWait)
+	}
+	return defaultHeartbeat
+}
+
 // parseFetch returns the read that a FetchRequest asks for.
 func (s *Service) parseFetch(by call.Caller, in []byte, named bool) (f *fetchCall, err error) {
 	f = &fetchCall{named: named}
@@ -149,6 +157,9 @@ func (s *Service) FetchStream(named bool) func(grpc.ServerStream) error {
 		if err != nil {
 			return err
 		}
+		if named && len(f.req.GetWholeRequest()) > 0 {
+			return s.fetchWhole(stream, f)
+		}
 		if f.req.GetForBackup() {
 			f.cluster = s.Progress.ClusterID()
 			if f.cluster == "" {
@@ -158,10 +169,7 @@ func (s *Service) FetchStream(named bool) func(grpc.ServerStream) error {
 				return err
 			}
 		}
-		heartbeat := defaultHeartbeat
-		if ms := f.req.GetHeartbeatMs(); ms != 0 {
-			heartbeat = min(max(call.Millis(ms), minHeartbeat), progress.MaxWait)
-		}
+		heartbeat := f.heartbeat()
 		waits := !named // for a named topic, send the first message at once, to report the topic's id
 		return s.followTopic(stream, &f.readCall, f.req.GetMinPosition(), progress.WaitOf(f.req.GetWaitMs()), func(ctx context.Context, snd *call.Sender) error {
 			if waits {

@@ -355,6 +355,10 @@ func awaitForProxy[T []byte | *call.Frame](ctx context.Context, q *readCall, rea
 // read returns batches from q.offset on, as Buffer.Read does. It does not wait for the bucket, since r holds memory.
 func (q *readCall) read(r *Buffer, limit int) (batches []record.Batch, state record.CleanState, err error) {
 	state = q.s.Catalog.WithCleanState(&q.topic, func() { batches, err = r.Read(q.s.Catalog, q.topic.NoWait(), q.offset, limit) })
+	if err == nil {
+		// If the topic has grown, these records may be later than those of their keys in a new partition.
+		err = q.by.CheckPartition()
+	}
 	return batches, state, err
 }
 
