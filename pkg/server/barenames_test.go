@@ -99,7 +99,7 @@ func TestEveryCallTakesAPartitionAndRefusesItsBareName(t *testing.T) {
 			base := fmt.Sprint("t", tested)
 			require.NoError(t, r.real.CreateTopic(r.ctx, base, record.TopicConfig{Partitions: 2, Keys: record.KeysHistory}, 0))
 			for _, name := range []string{base + ":1", base + ":0"} {
-				fields := r.usePartition(name).Replace(variant + `"queue":"q","name":"q","receipts":["RECEIPT"],"offsets":[0],"key":"aw==","keys":["aw=="],`)
+				fields := r.usePartition(name).Replace(variant + `"with_holes":true,"queue":"q","name":"q","receipts":["RECEIPT"],"offsets":[0],"key":"aw==","keys":["aw=="],`)
 				if short == "Mirror/StartTopic" { // it needs an empty partition
 					call(r.root.TrimTopic(r.ctx, &logv1.TrimTopicRequest{Topic: name, Before: 1})).ok(t)
 				}
@@ -139,7 +139,7 @@ func TestGrowingEndsTheWaitingCallsOnTheBareName(t *testing.T) {
 	hold := call(r.proxy().HoldCursor(r.ctx, &nodev1.HoldCursorRequest{Topic: "orders", Cursor: "owned", Exclusive: true})).ok(t)
 	call(hold.Recv()).ok(t)
 	open := func(topic, cursor string) logv1.Topics_ConsumeStreamClient {
-		stream := call(r.alice.ConsumeStream(r.ctx, &logv1.TopicConsumeRequest{Topic: topic, Cursor: cursor})).ok(t)
+		stream := call(r.alice.ConsumeStream(r.ctx, &logv1.TopicConsumeRequest{Topic: topic, Cursor: cursor, WithHoles: true})).ok(t)
 		call(stream.Header()).ok(t)
 		return stream
 	}
