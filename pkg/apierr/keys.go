@@ -19,16 +19,24 @@ type KeyConflict struct {
 	Exists   bool
 	Offset   uint64 // of the key's newest record, if it exists
 	IsErased bool   // the newest record is known to be a placeholder
+
+	// HasPartition says that the condition has covered several partitions. Partition then has the record, and TopicID is its id.
+	HasPartition bool
+	Partition    uint32
 }
 
 func (e KeyConflict) Error() string {
+	if !e.Exists && !e.IsErased {
+		return fmt.Sprintf("the condition failed: key %.64q does not exist in topic %q", e.Key, e.Topic)
+	}
+	text := fmt.Sprintf("the condition failed: the newest record of key %.64q in topic %q has offset %d", e.Key, e.Topic, e.Offset)
+	if e.HasPartition {
+		text += fmt.Sprintf(" in partition %d", e.Partition)
+	}
 	if e.IsErased {
-		return fmt.Sprintf("the condition failed: the newest record of key %.64q in topic %q has offset %d, and is erased", e.Key, e.Topic, e.Offset)
+		text += ", and is erased"
 	}
-	if e.Exists {
-		return fmt.Sprintf("the condition failed: the newest record of key %.64q in topic %q has offset %d", e.Key, e.Topic, e.Offset)
-	}
-	return fmt.Sprintf("the condition failed: key %.64q does not exist in topic %q", e.Key, e.Topic)
+	return text
 }
 
 // GRPCStatus returns e as a gRPC status.
@@ -40,6 +48,9 @@ func (e KeyConflict) GRPCStatus() *status.Status {
 	}
 	if e.IsErased {
 		metadata[KeyErased] = "true"
+	}
+	if e.HasPartition {
+		metadata[KeyPartition] = num(uint64(e.Partition))
 	}
 	return build(codes.FailedPrecondition, ReasonConflict, e.Error(), metadata)
 }
@@ -115,7 +126,11 @@ func (i Info) keysErr() error {
 	case i.Reason == ReasonConflict && hasKey:
 		key, _ := base64.StdEncoding.DecodeString(encoded)
 		id, _ := i.Uint(KeyTopicID)
-		return KeyConflict{Topic: topic, TopicID: id, Key: string(key), Exists: hasOffset, Offset: offset, IsErased: i.Metadata[KeyErased] != ""}
+		partition, hasPartition := i.Uint(KeyPartition)
+		return KeyConflict{
+			Topic: topic, TopicID: id, Key: string(key), Exists: hasOffset, Offset: offset, IsErased: i.Metadata[KeyErased] != "",
+			HasPartition: hasPartition, Partition: uint32(partition),
+		}
 	case i.Reason == ReasonKeyNotFound:
 		return KeyNotFound{Topic: topic}
 	case i.Reason == ReasonKeysDisabled:

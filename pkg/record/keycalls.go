@@ -16,17 +16,21 @@ const (
 	keyRecordsDelete    = 5
 	keyRecordsTimestamp = 6
 
-	conditionOffset    = 1
-	conditionExists    = 2
-	conditionTopicID   = 3
-	conditionNotErased = 4
+	conditionOffset      = 1
+	conditionExists      = 2
+	conditionTopicID     = 3
+	conditionNotErased   = 4
+	conditionPartitionID = 5
+	// An offset in the whole topic has a field of its own. An older version would skip conditionPartitionID, and check only a part
+	// of the condition. This way it finds neither an offset nor "exists", and refuses the request.
+	conditionPartitionOffset = 6
 
 	keyResponseRecords = 1
 )
 
 var (
 	keyRecordsSchema = schema{protowire.BytesType, protowire.BytesType, protowire.BytesType, protowire.BytesType, protowire.VarintType, protowire.VarintType}
-	conditionSchema  = schema{protowire.VarintType, protowire.VarintType, protowire.VarintType, protowire.VarintType}
+	conditionSchema  = schema{protowire.VarintType, protowire.VarintType, protowire.VarintType, protowire.VarintType, protowire.VarintType, protowire.VarintType}
 )
 
 // KeyRequest is a log.v1.GetKeyRequest or ReadKeyRequest.
@@ -149,15 +153,19 @@ func (p *Part) mergeCondition(msg []byte) error {
 			c.TopicID = n
 		case num == conditionNotErased:
 			c.NotErased = n != 0
-		case num == conditionOffset:
+		case num == conditionPartitionID:
+			c.PartitionID = n
+		case num == conditionOffset, num == conditionPartitionOffset:
 			c.Expect = ExpectOffset
 			c.Offset = Offset(n)
-		case n == 0:
-			c.Expect = ExpectAbsent
-			c.Offset = 0
+			c.IsWhole = num == conditionPartitionOffset
 		default:
 			c.Expect = ExpectPresent
+			if n == 0 {
+				c.Expect = ExpectAbsent
+			}
 			c.Offset = 0
+			c.IsWhole = false
 		}
 		return nil
 	})
@@ -168,6 +176,10 @@ func appendCondition(b []byte, c *KeyCondition) []byte {
 	msg := appendNumber(make([]byte, 0, 24), conditionTopicID, c.TopicID)
 	if c.NotErased {
 		msg = appendNumber(msg, conditionNotErased, 1)
+	}
+	if c.PartitionID != 0 {
+		msg = appendNumber(msg, conditionPartitionID, c.PartitionID)
+		return protowire.AppendBytes(b, appendNumber(msg, conditionPartitionOffset, uint64(c.Offset)))
 	}
 	if c.Expect == ExpectOffset {
 		return protowire.AppendBytes(b, appendNumber(msg, conditionOffset, uint64(c.Offset)))

@@ -2,6 +2,7 @@ package record
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
@@ -148,31 +149,58 @@ type KeyCondition struct {
 	TopicID uint64    // if not 0, the topic must have this id
 	Found   KeyLookup // the leader sets it; zero: its lookup has failed
 
+	// IsWhole says that the condition is about the key's newest record in all partitions of the topic. A client sets it
+	// together with PartitionID. From format 5 on, the leader also sets it for "absent" and "present" on a bare name.
+	IsWhole bool
+	// PartitionID adds to ExpectOffset the partition in which the offset counts. It needs IsWhole.
+	PartitionID uint64
+
 	// NotErased adds to ExpectOffset that the record is no placeholder. The leader checks it, and no entry has it.
 	NotErased bool
 }
 
-// KeyLookup is a key's newest record, as of a moment.
+// KeyLookup is a key's newest record, as of a moment. For a whole topic, TopicID is the id of partition 0, and Next is the sum
+// of the next offsets of all partitions. So the lookup in a topic with one partition still holds after a growth.
 type KeyLookup struct {
 	TopicID  uint64
 	Next     Offset // of the topic at that moment
 	Exists   bool   // otherwise the following fields are 0
 	Offset   Offset
 	Position Position
+
+	PartitionID uint64 // of the record, after a lookup in several partitions
 }
+
+// HolderID returns the id of the partition that has the record.
+func (l KeyLookup) HolderID() uint64 { return cmp.Or(l.PartitionID, l.TopicID) }
 
 // Holds reports whether the condition is met by a key's current state.
 func (c *KeyCondition) Holds(now KeyLookup) bool {
 	fitsOffset := c.Expect != ExpectOffset || now.Offset == c.Offset
 	// Offsets begin again in a new topic of the same name, so an offset alone could match another record.
 	fitsTopic := c.TopicID == 0 || now.TopicID == c.TopicID
-	return now.Exists == (c.Expect != ExpectAbsent) && fitsOffset && fitsTopic
+	fitsPartition := c.PartitionID == 0 || now.HolderID() == c.PartitionID
+	return now.Exists == (c.Expect != ExpectAbsent) && fitsOffset && fitsTopic && fitsPartition
 }
 
 // FirstKey returns the key of the part's first record.
 func (p *Part) FirstKey() []byte {
 	rec, _, _ := Cut(p.Records)
 	return KeyField(rec)
+}
+
+// HasOneKey reports whether all records of the part have the same key. A condition on a whole topic needs that, as every call of
+// a client provides. Otherwise the part would be divided among partitions, and the lookup of its first key would decide for others.
+func (p *Part) HasOneKey() bool {
+	key := p.FirstKey()
+	for rest := p.Records; len(rest) > 0; {
+		var rec []byte
+		rec, rest, _ = Cut(rest)
+		if !bytes.Equal(KeyField(rec), key) {
+			return false
+		}
+	}
+	return true
 }
 
 // NeedsKeys reports whether only a topic with keys takes the part: it has a condition on its key, or any tombstone.

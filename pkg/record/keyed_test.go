@@ -77,6 +77,12 @@ func checkAppendKeys(t *testing.T, req []byte) (isAccepted bool) {
 			} else if c.GetExists() {
 				condition.Expect = record.ExpectPresent
 			}
+			if at, ok := c.Expected.(*logv1.KeyCondition_PartitionOffset); ok {
+				condition.Expect = record.ExpectOffset
+				condition.Offset = record.Offset(at.PartitionOffset)
+				condition.IsWhole = true
+			}
+			condition.PartitionID = c.PartitionId
 		}
 		require.Equal(t, condition, p.If)
 		require.Equal(t, w.Delete, p.Delete)
@@ -109,6 +115,9 @@ func sampleAppendKeys() []byte {
 	req, _ := proto.Marshal(&logv1.AppendKeysRequest{Parts: []*logv1.KeyRecords{
 		{Topic: "a", Key: key, Records: []*logv1.Record{{Value: key}, {Key: key}, {}}, Condition: &logv1.KeyCondition{Expected: &logv1.KeyCondition_Exists{}}},
 		{Topic: "b", Key: key, Delete: true, Condition: &logv1.KeyCondition{Expected: &logv1.KeyCondition_Offset{Offset: math.MaxUint64}, TopicId: math.MaxUint64}},
+		{Topic: "d", Key: key, Delete: true, Condition: &logv1.KeyCondition{
+			Expected: &logv1.KeyCondition_PartitionOffset{PartitionOffset: math.MaxUint64}, PartitionId: math.MaxUint64, TopicId: math.MaxUint64, NotErased: true,
+		}},
 		{Topic: "c", Records: []*logv1.Record{{Key: key}}},
 	}})
 	return req

@@ -28,7 +28,8 @@ var partSchema = schema{
 }
 
 // MaxPartHead is the most bytes that AppendPartHead appends, not counting the topic's name and a done token.
-// A Kafka batch has neither a request id nor a condition, which leaves room for its own fields.
+// A Kafka batch has neither a request id nor a condition, which leaves room for its own fields. A part with a condition
+// has no expected offset, which leaves room for the id of a partition.
 const MaxPartHead = 84
 
 // MaxDone is the most bytes that a done token adds to the head of a part, and the most that AppendDone appends.
@@ -161,6 +162,8 @@ func (p *Part) checkComplete() error {
 		return &InvalidError{"condition", "set its offset or exists, or omit it"}
 	case p.If != nil && p.If.NotErased && p.If.Expect != ExpectOffset:
 		return &InvalidError{"condition", "not_erased needs an offset"}
+	case p.If != nil && p.If.IsWhole != (p.If.PartitionID != 0):
+		return &InvalidError{"condition", "set both partition_offset and partition_id, or neither"}
 	case p.Delete && p.Count > 1:
 		return &InvalidError{"records", "a deletion has no records; put them into another part"}
 	}

@@ -112,8 +112,10 @@ func (p *Part) MeansOnePartition(done *Mark) bool {
 	return done.Action == Tick || done.IsRedrive() && done.Topic == p.Topic+DeadSuffix
 }
 
-// NeedsOnePartition reports whether p has a condition or a sequence, which holds only within one partition.
-func (p *Part) NeedsOnePartition() bool { return p.Conditional || p.If != nil || p.Kafka != nil }
+// NeedsOnePartition reports whether p has a condition or a sequence that holds only within one partition.
+func (p *Part) NeedsOnePartition() bool {
+	return p.Conditional || p.If != nil && !p.If.IsWhole || p.Kafka != nil
+}
 
 // MaxProducedPartition is the most that AppendProducedPartition appends.
 const MaxProducedPartition = 3

@@ -43,6 +43,9 @@ func (p *PendingBatch) lookUp() {
 		if isFirst {
 			part.If = new(*part.If)
 			l.Hash = record.HashKey(part.FirstKey())
+			if part.If.IsWhole {
+				l.WholeKey = bytes.Clone(part.FirstKey()) // the caller may reuse the memory of the records
+			}
 		}
 		l.err = p.batcher.cfg.Topics.Refresh(&l.Lookup, part.Topic)
 		part.If.Found = l.KeyLookup
@@ -61,14 +64,16 @@ const noOffset = math.MaxInt64
 // checkErased makes c fail if it expects a record that is erased by now. The state machine cannot see that, so c then expects
 // noOffset. The verdict remains the machine's, since the group may be a duplicate.
 func (l *lookup) checkErased(topics Topics, c *record.KeyCondition) error {
+	inPartition := l.KeyLookup
+	inPartition.TopicID = l.HolderID()
 	if !c.Holds(l.KeyLookup) {
-		_ = topics.CheckErased(&l.ErasureCheck, l.KeyLookup) // it only adds to the description of the conflict
+		_ = topics.CheckErased(&l.ErasureCheck, inPartition) // it only adds to the description of the conflict
 		return nil
 	}
 	if !c.NotErased {
 		return nil
 	}
-	err := topics.CheckErased(&l.ErasureCheck, l.KeyLookup)
+	err := topics.CheckErased(&l.ErasureCheck, inPartition)
 	if l.IsErased {
 		c.Offset = noOffset
 	}
@@ -83,13 +88,18 @@ type KeyConflictError struct {
 	Exists   bool
 	Offset   record.Offset // of the key's newest record, if it exists
 	IsErased bool          // the newest record is known to be a placeholder
+
+	// HasPartition says that the condition has covered several partitions. Partition then has the record, and TopicID is its id.
+	HasPartition bool
+	Partition    uint32
 }
 
 func (e *KeyConflictError) Error() string {
 	return fmt.Sprintf("topic %q: %s", e.Topic, machine.KeyConflict)
 }
 
-// LookupError refuses a group because the leader could not check its condition. Nothing was appended, and a retry may succeed.
+// LookupError refuses a group because the leader could not check its condition. Nothing was appended. A retry may succeed,
+// unless the cause is a *catalog.DoubtfulKeyError.
 type LookupError struct {
 	Topic string
 	Cause error // nil: an entry came between the lookup and the group, as after an election
@@ -106,8 +116,13 @@ func (p *PendingBatch) conditionError(o machine.PartOutcome) error {
 	if o.Verdict == machine.LookupOutdated {
 		return &LookupError{part.Topic, l.err}
 	}
-	return &KeyConflictError{
-		Topic: part.Topic, TopicID: l.TopicID, Key: bytes.Clone(part.FirstKey()), Exists: o.Offset > 0, Offset: max(o.Offset, 1) - 1,
-		IsErased: l.IsErased && l.Offset+1 == o.Offset, // the same entry may have written the key
+	e := &KeyConflictError{Topic: part.Topic, TopicID: l.TopicID, Key: bytes.Clone(part.FirstKey()), Exists: o.Offset > 0, Offset: max(o.Offset, 1) - 1}
+	if o.Holder != nil {
+		e.TopicID = o.Holder.ID
+		e.HasPartition = true
+		e.Partition = o.Holder.Number
 	}
+	// The same entry may have written the key, so the newest record need not be the one of the lookup.
+	e.IsErased = l.IsErased && l.Offset+1 == o.Offset && l.HolderID() == e.TopicID
+	return e
 }

@@ -7,8 +7,8 @@ import (
 )
 
 // The leader sometimes decides about a group by the records that its key has. A write of that key may be in flight meanwhile, and
-// come between the decision and the group. A watch rules that out. Unlike a condition, it covers all partitions, and leaves no
-// trace in the entry, so it works in every format.
+// come between the decision and the group. A watch rules that out. Unlike a condition, it leaves no trace in the entry, so it covers
+// all partitions in every format.
 
 // KeyWatch refuses a group if its key may have got a record since the leader has looked.
 type KeyWatch struct {
@@ -17,6 +17,8 @@ type KeyWatch struct {
 	Key       string
 	Since     record.Position // the leader has seen the key's records below it
 	Refusal   error           // as for Batch.Refuse
+	// MayBeFree says that a unique queue may have freed the key, so that "absent" can hold although the key has a record.
+	MayBeFree bool
 }
 
 // Watch adds a watch for a group that has a Done mark.
@@ -24,19 +26,26 @@ func (b *Batch) Watch(w KeyWatch) { b.watches = append(b.watches, w) }
 
 type topicKey struct{ topic, key string }
 
+// watchedKey is what an entry does to a key that one of its groups watches.
+type watchedKey struct {
+	isWritten bool // an earlier group of the entry may write it
+	mayBeFree bool // as in KeyWatch
+}
+
 // checkWatches refuses the groups whose keys may have changed. The entry leads its round, so all earlier ones are applied. Its
 // conditions have their newest lookups.
 func (b *Batcher) checkWatches(pr *proposal) {
-	var isWritten map[topicKey]bool // has each watched key: whether an earlier group of this entry may write it
+	var watched map[topicKey]watchedKey
 	for _, p := range pr.waiting {
 		for _, w := range p.batch.watches {
-			if isWritten == nil {
-				isWritten = make(map[topicKey]bool)
+			if watched == nil {
+				watched = make(map[topicKey]watchedKey)
 			}
-			isWritten[topicKey{w.Topic, w.Key}] = false
+			key := topicKey{w.Topic, w.Key}
+			watched[key] = watchedKey{mayBeFree: w.MayBeFree || watched[key].mayBeFree}
 		}
 	}
-	if isWritten == nil {
+	if watched == nil {
 		return
 	}
 	m := b.cfg.State.LockMachine()
@@ -54,12 +63,12 @@ func (b *Batcher) checkWatches(pr *proposal) {
 		for i := range p.batch.Parts {
 			for ; len(watches) > 0 && watches[0].At == i; watches = watches[1:] {
 				w := &watches[0]
-				holds := isCurrent && !isWritten[topicKey{w.Topic, w.Key}] && b.isUnchanged(w, next)
+				holds := isCurrent && !watched[topicKey{w.Topic, w.Key}].isWritten && b.isUnchanged(w, next)
 				if !holds && !p.batch.Parts[i].Refused {
 					p.batch.Refuse(w.At, w.Parts, w.Refusal)
 				}
 			}
-			noteWrites(isWritten, &p.batch.Parts[i])
+			noteWrites(watched, &p.batch.Parts[i])
 		}
 	}
 }
@@ -74,22 +83,22 @@ func (b *Batcher) isUnchanged(w *KeyWatch, next record.Position) bool {
 }
 
 // noteWrites notes the watched keys that a part may write.
-func noteWrites(isWritten map[topicKey]bool, p *record.Part) {
+func noteWrites(watched map[topicKey]watchedKey, p *record.Part) {
 	if p.Refused {
 		return
 	}
 	topic := record.BaseTopic(p.Topic)
 	if p.If != nil && !p.If.Holds(p.If.Found) {
 		// Producers may try to add a unique job all the time. Counting their conflicts would keep its worker from finishing.
-		if hasChanged, isWatched := isWritten[topicKey{topic, string(p.FirstKey())}]; isWatched && !hasChanged {
+		if k, isWatched := watched[topicKey{topic, string(p.FirstKey())}]; isWatched && !k.isWritten && !k.mayBeFree {
 			return
 		}
 	}
 	for rest := p.Records; len(rest) > 0; {
 		var rec []byte
 		rec, rest, _ = record.Cut(rest)
-		if _, isWatched := isWritten[topicKey{topic, string(record.KeyField(rec))}]; isWatched {
-			isWritten[topicKey{topic, string(record.KeyField(rec))}] = true
+		if _, isWatched := watched[topicKey{topic, string(record.KeyField(rec))}]; isWatched {
+			watched[topicKey{topic, string(record.KeyField(rec))}] = watchedKey{isWritten: true}
 		}
 	}
 }

@@ -29,7 +29,7 @@ const (
 	partHasExtras
 
 	partFixedBytes    = 1 + 1 + 4 + 4
-	maxConditionBytes = 1 + 2*2 + 6*11
+	maxConditionBytes = 1 + 3*2 + 8*11
 	maxExtrasBytes    = 1 + 5*2 + 3*11 + 4 + 6 // a spread is smaller than the fields of Kafka, which it excludes
 )
 
@@ -42,6 +42,10 @@ func conditionFields(k *record.KeyCondition, c *row.Codec) {
 	row.Int(c, 6, &k.Found.Offset)
 	row.Int(c, 7, &k.Found.Position)
 	row.Int(c, 8, &k.TopicID)
+	// From format 5 on:
+	c.Bool(9, &k.IsWhole)
+	row.Int(c, 10, &k.PartitionID)
+	row.Int(c, 11, &k.Found.PartitionID)
 }
 
 // partExtras has what format 4 adds to a part. The flags are used up, so later additions go here too.
@@ -282,7 +286,13 @@ func hasValidSpread(p *record.Part) bool {
 }
 
 func hasValidCondition(p *record.Part) bool {
-	return p.If.Expect != 0 && p.If.Expect <= record.ExpectOffset && len(p.FirstKey()) > 0
+	c := p.If
+	// The fields of format 5 come only with IsWhole, by which the gate knows them.
+	fitsScope := c.PartitionID == 0 && c.Found.PartitionID == 0
+	if c.IsWhole {
+		fitsScope = p.HasOneKey()
+	}
+	return c.Expect != 0 && c.Expect <= record.ExpectOffset && fitsScope && len(p.FirstKey()) > 0
 }
 
 // decodeParts fills in the parts of h from body, which begins at h.Pos of its entry.

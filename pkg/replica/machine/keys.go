@@ -53,31 +53,13 @@ func (t *Topic) noteFloor(to entry.Boundary) {
 	}
 }
 
-// entryKeys is what the current entry has appended to topics with keys. The leader's lookups cannot know it. It is zero between
-// entries, so no checkpoint has it.
-type entryKeys struct {
-	pending []appended // not in the maps yet, since most entries have no condition
-	begins  map[uint64]record.Offset
-	newest  map[topicKey]record.KeyLookup
-}
-
-type appended struct {
-	record.Batch
-	topic uint64
-}
-
-type topicKey struct {
-	topic uint64
-	key   string
-}
-
 // noteKeys notes a part that is about to be appended to t.
 func (m *Machine) noteKeys(t *Topic, p *record.Part) {
 	if !t.HasKeys() {
 		return
 	}
 	records := m.noteNulls(t, p)
-	m.written.pending = append(m.written.pending, appended{record.Batch{First: t.Next, Position: m.Next, Records: records}, t.ID})
+	m.written.note(t, record.Batch{First: t.Next, Position: m.Next, Records: records})
 	t.noteStrays(p.Records, m.Next+record.Position(p.Count))
 	if n := record.TombstoneEnd(records); n > 0 {
 		t.Keys.TombstoneEnd = t.Next + record.Offset(n)
@@ -85,60 +67,6 @@ func (m *Machine) noteKeys(t *Topic, p *record.Part) {
 			m.noteErasedEnd(t, t.Keys.TombstoneEnd)
 		}
 	}
-}
-
-func (w *entryKeys) update() {
-	if w.newest == nil && w.pending != nil {
-		w.begins = make(map[uint64]record.Offset)
-		w.newest = make(map[topicKey]record.KeyLookup)
-	}
-	for _, a := range w.pending {
-		if _, ok := w.begins[a.topic]; !ok {
-			w.begins[a.topic] = a.First
-		}
-		for at, rest := a.First, a.Records; len(rest) > 0; at++ {
-			var rec []byte
-			rec, rest, _ = record.Cut(rest)
-			w.newest[topicKey{a.topic, string(record.KeyField(rec))}] = record.KeyLookup{TopicID: a.topic, Exists: !record.IsTombstone(rec), Offset: at, Position: a.PositionOf(at)}
-		}
-	}
-	w.pending = w.pending[:0]
-}
-
-// judgeKey returns the verdict on a part that needs keys. The leader's lookup counts only if it has seen the whole topic up to
-// this entry (K1). With a KeyConflict it returns the offset after the key's newest record, or 0 if the key is absent.
-func (m *Machine) judgeKey(t *Topic, p *record.Part) (Verdict, record.Offset) {
-	if !t.HasKeys() {
-		return NoKeys, 0
-	}
-	if p.If == nil {
-		return Accepted, 0
-	}
-	// The leader's lookup cannot know the earlier writes of this entry. Without them, two writers could both meet one
-	// condition.
-	m.written.update()
-	now, isWritten := m.written.newest[topicKey{t.ID, string(p.FirstKey())}]
-	if !isWritten {
-		begin, ok := m.written.begins[t.ID]
-		if !ok {
-			begin = t.Next
-		}
-		now = p.If.Found
-		if now.TopicID != t.ID || now.Next != begin {
-			// A record that the lookup has missed may have the key, so the write could replace a value that its client never
-			// saw.
-			return LookupOutdated, 0
-		}
-	}
-	// Retention or a trim may have deleted the record since the lookup.
-	now.Exists = now.Exists && now.Position >= t.Floor
-	switch {
-	case p.If.Holds(now):
-		return Accepted, 0
-	case now.Exists:
-		return KeyConflict, now.Offset + 1
-	}
-	return KeyConflict, 0
 }
 
 // setKeyMode prepares t for a configuration. A topic never loses its keys, since its tombstones and holes remain.

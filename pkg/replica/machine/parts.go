@@ -19,6 +19,7 @@ type PartOutcome struct {
 	Verified bool            // Duplicate, KeyReused: the records at Offset have the same digest, so the leader need not compare them
 	Cause    int             // for a refusal: the index, in the batch, of the part that caused it
 	Spread   *SpreadOutcome  // Accepted, Duplicate, Repeated: set for the bare name of a topic with several partitions
+	Holder   *KeyHolder      // KeyConflict: set if the key exists, and the condition covers several partitions
 }
 
 // decideParts returns the verdict on a batch in the entry at index, and carries it out.
@@ -168,6 +169,9 @@ func (m *Machine) judgeGroup(b *entry.Batch, from, to int, out []PartOutcome) {
 	}
 	if o := m.judgeAppend(b, group, out); o.Verdict != Accepted {
 		refuse(o.Verdict, o.Cause, o.Offset)
+		for i := range out {
+			out[i].Holder = o.Holder
+		}
 		return
 	}
 	if done := group[0].Done; done != nil && done.Span > 0 && done.IsPartlyDone(m.topics.consumers.Get(done.Consumer).Next) {
@@ -230,8 +234,9 @@ func (m *Machine) judgeRows(b *entry.Batch, group []record.Part, out []PartOutco
 			v = Conflict
 		}
 		if v == Accepted && p.NeedsKeys() {
-			if v, end := m.judgeKey(t, p); v != Accepted {
-				return PartOutcome{Verdict: v, Cause: i, Offset: end}
+			if o := m.judgeKey(t, p); o.Verdict != Accepted {
+				o.Cause = i
+				return o
 			}
 		}
 		jobRows += s.scheduledRows(p)

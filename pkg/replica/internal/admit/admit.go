@@ -103,7 +103,8 @@ func (s *Submitter) Submit(b batcher.Batch) (*batcher.PendingBatch, error) {
 //  2. Decisions about old jobs read the `done` tokens, which resolveTokens has to complete first. guardKeys needs the
 //     records as the client sent them, because it may submit a copy of a group later, through all passes again.
 //  3. The final form. Times and headers come before Spread, which sorts the records by partition; they must not change
-//     after that. copyTombstones needs the partitions that Spread has chosen. Only then is the batch's size known.
+//     after that. Spread takes only the conditions that cover the whole topic, so widenConditions precedes it too.
+//     copyTombstones needs the partitions that Spread has chosen. Only then is the batch's size known.
 //
 // A pass is a plain call and no entry in a list of functions, through which the batch would move to the heap.
 func (s *Submitter) submit(b batcher.Batch, keyRetries int) (*batcher.PendingBatch, error) {
@@ -133,6 +134,7 @@ func (s *Submitter) submit(b batcher.Batch, keyRetries int) (*batcher.PendingBat
 	// 3. Give the records their final form. No topic begins to become append-only until the batch is queued.
 	s.earlyWriters.mu.RLock()
 	defer s.earlyWriters.mu.RUnlock()
+	s.widenConditions(&b)
 	s.prepareKafka(&b)
 	if err := s.setAppendTimes(&b); err != nil {
 		return nil, err

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -76,6 +77,8 @@ func (g *guardedGroup) guardRedrive() error {
 		return lookupFailure(l.topic.Name, err)
 	case why == "", why == keyInDoubt && acceptsDoubt(&g.parts[0]):
 		g.watch(l.topic.Name, l.key, seen)
+		// A dead job does not keep its key in a unique queue, so a producer's new job may precede the dead letter in its entry.
+		g.watched.MayBeFree = slices.ContainsFunc(g.s.cfg.Catalog.QueuesOf(l.topic.Name), func(q *machine.Consumer) bool { return q.Unique })
 		return nil
 	case l.listed != nil && l.isStored:
 		return g.redriveInPlace(l, why)

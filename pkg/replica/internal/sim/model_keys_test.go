@@ -119,19 +119,60 @@ func (m *simModel) judgeKey(p *record.Part) (machine.Verdict, record.Offset) {
 	case p.If == nil:
 		return machine.Accepted, 0
 	}
-	begin := record.Offset(len(t.records))
-	for begin > 0 && t.records[begin-1].appendedBy == m.entry {
-		begin--
+	scope := m.scopeOf(p)
+	var begins record.Offset
+	isWritten := false
+	for _, partition := range scope {
+		begin := record.Offset(len(partition.records))
+		for begin > 0 && partition.records[begin-1].appendedBy == m.entry {
+			begin--
+		}
+		begins += begin
+		isWritten = isWritten || slices.ContainsFunc(partition.byKey[key], func(at record.Offset) bool { return at >= begin })
 	}
-	isWritten := slices.ContainsFunc(t.byKey[key], func(at record.Offset) bool { return at >= begin })
-	switch end := t.endOf(key); {
-	case !isWritten && (p.If.Found.TopicID != t.id || p.If.Found.Next != begin):
+	switch end := holderOf(scope, key).endOf(key); {
+	case !isWritten && (p.If.Found.TopicID != scope[0].id || p.If.Found.Next != begins):
 		return machine.LookupOutdated, 0
 	case p.If.Expect == record.ExpectAbsent && end > 0, p.If.Expect == record.ExpectPresent && end == 0,
 		p.If.Expect == record.ExpectOffset && end != p.If.Offset+1:
 		return machine.KeyConflict, end
 	}
 	return machine.Accepted, 0
+}
+
+// scopeOf returns the partitions that a part's condition covers.
+func (m *simModel) scopeOf(p *record.Part) []*simTopic {
+	t := m.topic(p.Topic)
+	if p.If.IsWhole && t.config.IsPartitioned() {
+		return t.whole.partitions
+	}
+	return []*simTopic{t}
+}
+
+// holderOf returns the partition that got the last record of a key, or the first one if none did.
+func holderOf(partitions []*simTopic, key string) *simTopic {
+	holder := partitions[0]
+	var end record.Position
+	for _, t := range partitions {
+		if all := t.byKey[key]; len(all) > 0 && t.records[all[len(all)-1]].position >= end {
+			holder = t
+			end = t.records[all[len(all)-1]].position + 1
+		}
+	}
+	return holder
+}
+
+// conflictingHolder returns the partition that the refusal of a part must name, or nil.
+func (m *simModel) conflictingHolder(p *record.Part, v machine.Verdict, end record.Offset) *machine.KeyHolder {
+	if v != machine.KeyConflict || end == 0 {
+		return nil
+	}
+	scope := m.scopeOf(p)
+	if len(scope) == 1 {
+		return nil
+	}
+	holder := holderOf(scope, string(p.FirstKey()))
+	return &machine.KeyHolder{ID: holder.id, Number: uint32(slices.Index(scope, holder))}
 }
 
 // forceCompaction notes what an erasure must purge besides its ranges. It reports false if the erasure has to wait for the

@@ -190,7 +190,11 @@ func (m *simModel) judge(h *entry.Batch, from int) (out []machine.PartOutcome) {
 		for _, piece := range piecesOf(&group[i]) {
 			v, offset := m.judgePiece(h, group[0].Done, &plan, piece)
 			if v != machine.Accepted {
-				return refusal(v, i, offset)
+				out = refusal(v, i, offset)
+				for n := range out {
+					out[n].Holder = m.conflictingHolder(&piece, v, offset)
+				}
+				return out
 			}
 			offsets = append(offsets, offset)
 		}
@@ -220,7 +224,7 @@ func (m *simModel) judgePiece(h *entry.Batch, done *record.Mark, plan *simPlan, 
 	}
 	plan.pieces = append(plan.pieces, p)
 	t, former := m.topic(p.Topic), m.newest(p.Topic)
-	needsOnePartition := p.Conditional || p.If != nil || p.Kafka != nil || p.Spread.IsDeclined
+	needsOnePartition := p.Conditional || p.If != nil && !p.If.IsWhole || p.Kafka != nil || p.Spread.IsDeclined
 	switch {
 	case m.isForSeveral(&p) && needsOnePartition:
 		return machine.Partitioned, record.Offset(len(t.whole.partitions))

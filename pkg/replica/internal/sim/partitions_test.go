@@ -216,12 +216,12 @@ func (p *simWriter) makePart(n *simNode, name string) record.Part {
 	}
 	part.Count = uint32(len(records))
 	part.Records = framed(records...)
-	// Conditions hold within one partition, so the bare name of a topic with several must refuse them.
+	// The bare name of a topic with several partitions must refuse an offset, and check a key in all of them.
 	switch k := p.rng.IntN(30); {
 	case k == 0:
 		part.Conditional = true
 		part.Expected = t.Next
-	case k == 1 && len(part.FirstKey()) > 0:
+	case k <= 3 && len(part.FirstKey()) > 0:
 		part.If = &record.KeyCondition{Expect: record.ExpectAbsent + record.Expectation(p.rng.IntN(2))}
 	}
 	return part

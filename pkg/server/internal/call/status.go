@@ -125,10 +125,10 @@ func (e Errors) toAPIError(err error) error {
 	case errors.As(err, &conflict):
 		return apierr.KeyConflict{
 			Topic: conflict.Topic, TopicID: conflict.TopicID, Key: string(conflict.Key), Exists: conflict.Exists, Offset: uint64(conflict.Offset),
-			IsErased: conflict.IsErased,
+			IsErased: conflict.IsErased, HasPartition: conflict.HasPartition, Partition: conflict.Partition,
 		}
 	case errors.As(err, &lookup):
-		return apierr.NotSent{Why: ExplainLookup(lookup.Topic, lookup.Cause)}
+		return e.lookupRefusal(lookup)
 	case errors.As(err, &topic) && topic.Verdict == machine.NoKeys:
 		_, err := e.Catalog.Find(topic.Topic)
 		return apierr.KeysDisabled{Topic: topic.Topic, IsMissing: errors.Is(err, catalog.ErrNotFound)}
@@ -190,6 +190,23 @@ func (e Errors) toAPIError(err error) error {
 func (e Errors) partitioned(topic string) error {
 	count := max(e.Catalog.Partitions(topic), 2) // the topic may be deleted by now
 	return apierr.Partitioned{Topic: topic, Partitions: uint32(count)}
+}
+
+// lookupRefusal translates the leader's failure to look a key up.
+func (e Errors) lookupRefusal(lookup *replica.LookupError) error {
+	doubtful, isDoubtful := errors.AsType[*catalog.DoubtfulKeyError](lookup.Cause)
+	if !isDoubtful {
+		return apierr.NotSent{Why: ExplainLookup(lookup.Topic, lookup.Cause)}
+	}
+	// No retry would end the doubt.
+	topic := record.BaseTopic(lookup.Topic)
+	return apierr.Partitioned{Topic: topic, Partitions: uint32(max(e.Catalog.Partitions(topic), 2)), Why: ExplainDoubt(topic, doubtful)}
+}
+
+// ExplainDoubt says why a key's newest record in a whole topic is unknown, and what to do about it.
+func ExplainDoubt(topic string, e *catalog.DoubtfulKeyError) string {
+	return fmt.Sprintf("the record of key %.100q in %s may be outdated: another partition has lost later records to a trim or a size limit, "+
+		"or was mirrored out of order. Read the key by that name, or write or delete it again without a condition", e.Key, record.PartitionName(topic, e.Partition))
 }
 
 // ExplainLookup says why a key cannot be looked up for now.

@@ -2,12 +2,12 @@ package read
 
 import (
 	"errors"
-	"fmt"
 	"strings"
 
 	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/server/internal/call"
 )
 
 // read reads the page from all partitions that the request's name stands for (KF10).
@@ -23,18 +23,24 @@ func (k *keyCall) read() (catalog.KeyPage, error) {
 		return page, refusal
 	}
 	if e, ok := errors.AsType[*catalog.DoubtfulKeyError](err); ok {
-		refusal.Why = fmt.Sprintf("the record of key %.100q in %s may be outdated: another partition has lost later records to a trim or a size limit, "+
-			"or was mirrored out of order. Read the key by that name, or write or delete it again", e.Key, record.PartitionName(k.name, e.Partition))
+		refusal.Why = call.ExplainDoubt(k.name, e)
 		return page, refusal
 	}
 	return page, err
 }
 
-// partitionOf returns the partition of a record of the page, or nil if the response names none.
+// partitionOf returns the partition of a record of the page, or nil if the response names none, and the id that a condition on
+// the whole topic expects, or 0.
 func (k *keyCall) partitionOf(i int) (number *uint32, id uint64) {
 	p := &k.page
-	if p.Partitions == nil || i >= len(p.Records) || p.Records[i].Count == 0 {
+	switch {
+	case i >= len(p.Records) || p.Records[i].Count == 0:
 		return nil, 0
+	case p.Partitions != nil:
+		return new(uint32(p.Partitions[i].Number)), p.Partitions[i].ID
+	case k.isForWhole && p.Topic.HasKeys() && k.s.Catalog.Format() >= entry.Format5:
+		// The topic may grow before the reader writes the key back, and a plain offset would then be refused.
+		return nil, p.Topic.ID
 	}
-	return new(uint32(p.Partitions[i].Number)), p.Partitions[i].ID
+	return nil, 0
 }

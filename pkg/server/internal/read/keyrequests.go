@@ -195,7 +195,7 @@ func (k *keyCall) encodeResults() ([]byte, error) {
 		if b.Count > 0 {
 			result = k.appendRecord(result, b)
 		}
-		if number, id := k.partitionOf(i); number != nil {
+		if number, id := k.partitionOf(i); id != 0 {
 			var err error
 			result, err = proto.MarshalOptions{}.MarshalAppend(result, &logv1.KeyResult{Partition: number, PartitionId: id})
 			if err != nil {
