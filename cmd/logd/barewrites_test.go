@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"strings"
 	"sync"
 	"testing"
 
@@ -22,9 +23,16 @@ func TestCommandsNameThePartitionsThatTheyWrite(t *testing.T) {
 	}
 	require.Contains(t, user.ok("key put -topic views ann v"), fmt.Sprint("offset 3 in partition ", ann))
 	require.JSONEq(t, fmt.Sprintf(`{"offset":3,"partition":%d}`, bob), user.ok("key delete -topic views -format json bob"))
-	for _, command := range []string{"produce -expected-offset 0 v", "key put -if-absent cy v"} {
+	for _, command := range []string{"produce -expected-offset 0 v", "key put -if-offset 3 ann v"} {
 		require.Contains(t, user.exitsWith(1, command+" -topic views").stderr, "like views:0")
 	}
+	other := (ann + 1) % 9
+	user.ok(fmt.Sprintf("key put -topic views:%d -if-absent ann elsewhere", other)) // a partition's name sees only that partition
+	user.exitsWith(5, "key put -topic views -if-absent ann v")
+	outdated := user.exitsWith(5, fmt.Sprintf("key put -topic views -if-offset %d:3 ann v", ann))
+	require.Contains(t, outdated.stderr, fmt.Sprint(" in partition ", other))
+	newest, _, _ := strings.Cut(user.ok("key get -topic views -offsets ann"), "\t")
+	require.Contains(t, user.ok("key put -topic views -if-offset "+newest+" ann v"), fmt.Sprint("offset 4 in partition ", ann))
 	user.ok("bench produce -topic views -n 20")
 	user.ok("bench produce -topic views -n 20 -stream")
 

@@ -15,6 +15,7 @@ import (
 	"github.com/logd-io/logd/internal/cli"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
+	"github.com/logd-io/logd/pkg/record"
 )
 
 const keyWriteHelp = `
@@ -146,6 +147,7 @@ type keyWrite struct {
 	format             *cli.Format
 	requestID          string
 	ifOffset           *uint64
+	ifPartition        *int // in which ifOffset counts; nil: -topic says it
 	ifAbsent, ifExists bool
 	due                dueFlags
 }
@@ -155,15 +157,38 @@ func keyWriteFlags(fs *flag.FlagSet, env cli.Env) *keyWrite {
 	fs.StringVar(&c.requestID, "request-id", "", "`id` that makes the command idempotent, for 24 hours by default. Default: a random one")
 	fs.BoolVar(&c.ifAbsent, "if-absent", false, "only if the key does not exist")
 	fs.BoolVar(&c.ifExists, "if-exists", false, "only if the key exists")
-	fs.Func("if-offset", "only if the key's newest record has this `offset`. Default: any", func(text string) error {
-		offset, err := strconv.ParseUint(strings.TrimSpace(text), 10, 64)
-		c.ifOffset = &offset
-		if err != nil {
-			return errors.New("write a whole number, 0 or more")
-		}
-		return nil
-	})
+	fs.Func("if-offset", "only if the key's newest record has this `offset`; with partitions, write 2:17 for offset 17 of partition 2. Default: any", c.parseIfOffset)
 	return c
+}
+
+// parseIfOffset takes an offset as logd key get -offsets prints it.
+func (c *keyWrite) parseIfOffset(text string) error {
+	errSyntax := errors.New("write a whole number, 0 or more, or a partition and an offset such as 2:17")
+	text = strings.TrimSpace(text)
+	c.ifPartition = nil
+	if before, after, hasPartition := strings.Cut(text, ":"); hasPartition {
+		partition, err := strconv.Atoi(before)
+		if err != nil || partition < 0 || partition >= record.MaxPartitions {
+			return errSyntax
+		}
+		c.ifPartition = &partition
+		text = after
+	}
+	offset, err := strconv.ParseUint(text, 10, 64)
+	if err != nil {
+		return errSyntax
+	}
+	c.ifOffset = &offset
+	return nil
+}
+
+// conditionInPartition returns the condition of an -if-offset that names a partition.
+func (c *keyWrite) conditionInPartition(ctx context.Context, server *client.Client) (*logv1.KeyCondition, error) {
+	partition, err := server.Topic(record.PartitionName(record.BaseTopic(*c.topic), *c.ifPartition)).Describe(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return &logv1.KeyCondition{Expected: &logv1.KeyCondition_PartitionOffset{PartitionOffset: *c.ifOffset}, PartitionId: partition.GetId()}, nil
 }
 
 type keyWriteResult struct {
@@ -185,7 +210,15 @@ func (c *keyWrite) write(ctx context.Context, part func(client.Key) *logv1.KeyRe
 		}
 		ctx, cancel := context.WithTimeout(ctx, c.connect.Timeout)
 		defer cancel()
-		locations, err := c.due.appendKey(ctx, server, c.requestID, part(key))
+		request := part(key)
+		if c.ifPartition != nil {
+			condition, err := c.conditionInPartition(ctx, server)
+			if err != nil {
+				return err
+			}
+			request.Condition = condition
+		}
+		locations, err := c.due.appendKey(ctx, server, c.requestID, request)
 		if err != nil {
 			return err
 		}

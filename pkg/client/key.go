@@ -40,7 +40,7 @@ func (k Key) Get(ctx context.Context) (*logv1.Record, error) {
 	return found.GetRecord(), err
 }
 
-// Find is like Get, but also returns the record's partition if there are several. Conditions and histories need its name.
+// Find is like Get, but also returns the record's partition if there are several. [Key.IfFound] takes the result.
 func (k Key) Find(ctx context.Context) (*logv1.KeyResult, error) {
 	req := &logv1.GetKeyRequest{Topic: k.topic.name, TopicId: k.topic.id, Key: k.key, Linearizable: k.linearizable, WithTimes: k.topic.withTimes}
 	for {

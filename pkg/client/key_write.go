@@ -11,16 +11,19 @@ import (
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/record"
 )
 
 // IfOffset returns a Key whose writes fail with CONFLICT unless the key's newest record has that offset. Like the other
-// conditions, it replaces any earlier one, and also expects the id of a [Topic.WithID].
+// conditions, it replaces any earlier one, and also expects the id of a [Topic.WithID]. An offset counts within a partition,
+// so for a topic with several, name one or use [Key.IfFound].
 func (k Key) IfOffset(offset uint64) Key {
 	k.condition = &logv1.KeyCondition{TopicId: k.topic.id, Expected: &logv1.KeyCondition_Offset{Offset: offset}}
 	return k
 }
 
-// IfAbsent returns a Key whose writes fail with CONFLICT if the key exists. A deleted key does not.
+// IfAbsent returns a Key whose writes fail with CONFLICT if the key exists. A deleted key does not. In a topic with a
+// unique queue, a key whose job has ended takes the write too.
 func (k Key) IfAbsent() Key { return k.ifExists(false) }
 
 // IfExists returns a Key whose writes fail with CONFLICT unless the key exists.
@@ -39,6 +42,20 @@ func (k Key) IfNewest(r *logv1.Record) Key {
 	}
 	k = k.IfOffset(r.GetOffset())
 	k.condition.NotErased = !IsErased(r)
+	return k
+}
+
+// IfFound is IfNewest for the result of [Key.Find], and works however many partitions the topic has or gets. Writes fail with
+// CONFLICT if any partition has a later record of the key. If found is nil or has no record, it is IfAbsent.
+func (k Key) IfFound(found *logv1.KeyResult) Key {
+	r := found.GetRecord()
+	if r == nil || found.GetPartitionId() == 0 {
+		return k.IfNewest(r)
+	}
+	// No other topic has a partition with this id, so the topic's id would add nothing.
+	k.condition = &logv1.KeyCondition{
+		Expected: &logv1.KeyCondition_PartitionOffset{PartitionOffset: r.GetOffset()}, PartitionId: found.GetPartitionId(), NotErased: !IsErased(r),
+	}
 	return k
 }
 
@@ -116,14 +133,25 @@ func (c *Client) appendKeys(ctx context.Context, requestID string, req *logv1.Ap
 // appended the parts, and none will.
 func (c *Client) isOvertaken(ctx context.Context, parts []*logv1.KeyRecords) bool {
 	return slices.ContainsFunc(parts, func(p *logv1.KeyRecords) bool {
-		expected, ok := p.GetCondition().GetExpected().(*logv1.KeyCondition_Offset)
-		if !ok {
+		topic := c.Topic(p.GetTopic())
+		var offset uint64
+		switch expected := p.GetCondition().GetExpected().(type) {
+		case *logv1.KeyCondition_Offset:
+			offset = expected.Offset
+		case *logv1.KeyCondition_PartitionOffset:
+			if _, namesPartition := record.ResolveTopic(p.GetTopic()); namesPartition {
+				return false // the record's successor may be in another partition
+			}
+			// Only a topic with one partition has a history by its bare name. In others, the read fails.
+			topic = topic.WithID(p.GetCondition().GetPartitionId())
+			offset = expected.PartitionOffset
+		default:
 			return false
 		}
-		key := c.Topic(p.GetTopic()).Key(string(p.GetKey())).Linearizable()
+		key := topic.Key(string(p.GetKey())).Linearizable()
 		isKept := false
-		for r, err := range key.HistoryWith(ctx, HistoryOptions{From: expected.Offset, PageSize: 2, WithDeleted: true}) {
-			if err != nil || r.GetOffset() != expected.Offset {
+		for r, err := range key.HistoryWith(ctx, HistoryOptions{From: offset, PageSize: 2, WithDeleted: true}) {
+			if err != nil || r.GetOffset() != offset {
 				return err == nil && isKept && !mayComeFrom(r, parts)
 			}
 			isKept = true // then so is its successor, since compaction removes a key's records oldest first

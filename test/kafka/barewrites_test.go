@@ -188,10 +188,12 @@ func testBareKeys(t *testing.T, c *cluster, via *client.Client) {
 	require.True(t, w.read(last[2]).Tombstone)
 
 	_, err = w.Key("new").IfAbsent().Append(t.Context(), "", value)
+	require.NoError(t, err)
+	_, err = w.Add(t.Context(), client.NewJob{Record: &logv1.Record{Key: []byte("k")}, Unique: true})
+	require.Equal(t, apierr.ReasonConflict, apierr.ReasonOf(err), "%v", err)
+	_, err = w.Key("k").IfOffset(last[1].Offset).Append(t.Context(), "", value)
 	require.Equal(t, apierr.ReasonPartitioned, apierr.ReasonOf(err), "%v", err)
-	_, err = w.Add(t.Context(), client.NewJob{Record: numberedRecords(1)[0], Unique: true})
-	require.Equal(t, apierr.ReasonPartitioned, apierr.ReasonOf(err), "%v", err)
-	w.requireCount(13)
+	w.requireCount(14)
 }
 
 func testBareStream(t *testing.T, c *cluster, via *client.Client) {
@@ -276,8 +278,8 @@ func testBareHTTP(t *testing.T, c *cluster) {
 		got := send(http.MethodPut, topic+"/keys/ann", header, header)
 		require.Equal(t, header, valueAt(got.Partition, got.Offset))
 		condition := `If-Match: "` + got.ETag + `"`
-		require.Equal(t, "PARTITIONED", send(http.MethodPut, topic+"/keys/ann", "v", condition).Reason)
-		require.Equal(t, got.Offset+1, send(http.MethodPut, fmt.Sprint(topic, ":", *got.Partition, "/keys/ann"), "v", condition).Offset)
+		require.Equal(t, got.Offset+1, send(http.MethodPut, topic+"/keys/ann", "v", condition).Offset)
+		require.Equal(t, "CONFLICT", send(http.MethodPut, fmt.Sprint(topic, ":", *got.Partition, "/keys/ann"), "v", condition).Reason)
 	}
 	require.Equal(t, "PARTITIONED", send(http.MethodPost, topic+"/records?expected_offset=0", "v").Reason)
 

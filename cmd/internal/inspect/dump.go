@@ -272,7 +272,12 @@ func conditionText(c *record.KeyCondition) string {
 		expected = "present"
 	default:
 	}
-	if c.Found.Exists {
+	if c.PartitionID != 0 {
+		expected += fmt.Sprint(" of topic id ", c.PartitionID)
+	}
+	if c.Found.Exists && c.Found.PartitionID != 0 {
+		found = fmt.Sprint("at ", c.Found.Offset, " of topic id ", c.Found.PartitionID)
+	} else if c.Found.Exists {
 		found = fmt.Sprint("at ", c.Found.Offset)
 	} else if c.Found.TopicID == 0 {
 		found = "failed"

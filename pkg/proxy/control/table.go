@@ -21,6 +21,7 @@ func (l *loop) publish(ms []*member, now time.Time) {
 	spec.NeedsUpgrade = !l.hasTopics && hasReadyNode
 	spec.LacksKafka = l.format < kafkaFormat && hasReadyNode
 	spec.LacksFetchByID = l.format < fetchByIDFormat && hasReadyNode
+	spec.HasWholeConditions = l.format >= wholeConditionsFormat
 	isFormatKnown := l.hasTopics || spec.NeedsUpgrade
 	leader := l.lead.current()
 	for _, m := range ms {
@@ -92,7 +93,7 @@ func (l *loop) publish(ms []*member, now time.Time) {
 
 // hasSameRoutes reports whether two tables would route alike.
 func hasSameRoutes(a, b *route.Spec) bool {
-	sameCluster := a.ClusterID == b.ClusterID && a.OtherID == b.OtherID
+	sameCluster := a.ClusterID == b.ClusterID && a.OtherID == b.OtherID && a.HasWholeConditions == b.HasWholeConditions
 	sameOffer := a.Topics == b.Topics && a.NeedsUpgrade == b.NeedsUpgrade && a.Denial == b.Denial
 	sameKafka := a.LacksKafka == b.LacksKafka && a.LacksFetchByID == b.LacksFetchByID
 	if !sameCluster || !sameOffer || !sameKafka {

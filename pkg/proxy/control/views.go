@@ -164,4 +164,6 @@ const (
 	kafkaFormat = 4
 	// fetchByIDFormat is the first format in which every node finds the topics of Kafka's Fetch by their ids.
 	fetchByIDFormat = 5
+	// wholeConditionsFormat is the first format in which a condition on a key can cover all partitions of its topic.
+	wholeConditionsFormat = 5
 )

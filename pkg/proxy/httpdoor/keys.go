@@ -72,7 +72,7 @@ func (keyHandler) get(ctx context.Context, x *exchange) error {
 			break
 		}
 	}
-	current := x.backend.tagOfRecord(cmp.Or(resp.GetPartitionId(), resp.GetTopicId()), resp.GetRecord())
+	current := x.backend.tagOfRecord(cmp.Or(resp.GetPartitionId(), resp.GetTopicId()), resp.GetRecord(), resp.Partition != nil)
 	if resp.Partition != nil {
 		x.w.Header().Set("Logd-Partition", strconv.FormatUint(uint64(resp.GetPartition()), 10))
 		conditions.match.dropOffsets()
@@ -83,6 +83,7 @@ func (keyHandler) get(ctx context.Context, x *exchange) error {
 	case conditions.match != nil && !conditions.match.matches(current):
 		return withStatus(http.StatusPreconditionFailed, apierr.KeyConflict{
 			Topic: x.topic, TopicID: current.topicID, Key: string(req.GetKey()), Exists: true, Offset: current.offset, IsErased: current.isErased,
+			HasPartition: resp.Partition != nil, Partition: resp.GetPartition(),
 		})
 	case conditions.noneMatch.matches(current) && !current.isErased: // a bare offset or * also matches the erased value
 		x.writeHeader(http.StatusNotModified, valueType)
@@ -166,7 +167,7 @@ func (keyHandler) readHistory(ctx context.Context, x *exchange, req *logv1.ReadK
 				return nil, nil, err
 			}
 			if newest == nil || r.GetOffset() > newest.offset {
-				newest = x.backend.tagOfRecord(resp.GetTopicId(), r)
+				newest = x.backend.tagOfRecord(resp.GetTopicId(), r, false)
 			}
 			omitted += page.form.omitted(r)
 			req.Limit--

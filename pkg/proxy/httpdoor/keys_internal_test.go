@@ -21,25 +21,27 @@ func checkKeyInput(t *testing.T, text string) {
 		require.NoError(t, err)
 		require.Equal(t, text, key)
 	}
-	if parts, err := parseParts([]byte(`{"parts":[{"topic":"t","if_match":`+text+`}]}`), "ab"); err == nil {
+	if parts, err := parseParts([]byte(`{"parts":[{"topic":"t","if_match":`+text+`}]}`), "ab", true); err == nil {
 		require.NotEmpty(t, parts)
 	}
 	list, err := parseTags("", []string{text})
 	if err != nil {
 		return
 	}
-	for _, p := range []preconditions{{list, nil}, {nil, list}, {list, list}} {
+	for _, p := range []preconditions{{list, nil, false}, {nil, list, false}, {list, list, false}, {list, nil, true}, {list, list, true}} {
 		c, err := p.condition("ab")
 		if err != nil {
 			continue
 		}
-		for _, current := range []*etag{nil, {1, 2, "ab", false}, {1, 2, "ab", true}, {1, 3, "ab", false}, {11, 2, "ab", false}} {
-			if current != nil && !current.isErased && slices.Contains(list.tags, etag{current.offset, current.topicID, "ab", true}) {
+		for _, current := range []*etag{nil, {1, 2, "ab", false, false}, {1, 2, "ab", true, false}, {1, 3, "ab", false, true}, {11, 2, "ab", false, false}} {
+			isErasedTag := func(t etag) bool { return t.isErased && t.offset == current.offset && t.topicID == current.topicID }
+			if current != nil && !current.isErased && slices.ContainsFunc(list.tags, isErasedTag) {
 				continue // such a tag exists only after the erasure
 			}
 			isMet := c.GetExists() == (current != nil)
-			if _, hasOffset := c.GetExpected().(*logv1.KeyCondition_Offset); hasOffset {
-				isMet = current != nil && current.offset == c.GetOffset() && (c.GetTopicId() == 0 || c.GetTopicId() == current.topicID)
+			if _, isExists := c.GetExpected().(*logv1.KeyCondition_Exists); !isExists {
+				offset, id := c.GetOffset()+c.GetPartitionOffset(), c.GetTopicId()+c.GetPartitionId() // only one of each is set
+				isMet = current != nil && current.offset == offset && (id == 0 || id == current.topicID)
 				isMet = isMet && !(c.GetNotErased() && current.isErased)
 			}
 			if isMet || p.isSimple() {
@@ -51,7 +53,7 @@ func checkKeyInput(t *testing.T, text string) {
 
 func TestRandomKeysAndTags(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 0))
-	pieces := []string{"1", "1@2.ab", "@3.ab", "1@2.cd", `"`, "W/", "*", ",", " ", "-gzip", "-erased", "/", ".", "%", "\xff"}
+	pieces := []string{"1", "1@2.ab", "@3.ab", "1@2.cd", `"`, "W/", "*", ",", " ", "-gzip", "-erased", ".all", "/", ".", "%", "\xff"}
 	for range 3000 {
 		text := ""
 		for range random.IntN(5) {

@@ -43,19 +43,48 @@ func testKeysInPartitions(w fixture) {
 	s.get(topic+"/keys/k", "If-None-Match: "+older).expect(304)
 	newer := s.put(topic+":1/keys/k", "newer").expect(200).etag() // at the same offset
 	got := s.get(topic+"/keys/k", "If-None-Match: 0, "+older).expect(200, "newer")
-	require.Equal(w, newer, got.etag())
+	whole := got.etag()
+	require.Equal(w, strings.TrimSuffix(newer, `"`)+`.all"`, whole)
 	require.Equal(w, "1", got.header.Get("Logd-Partition"))
 	found := s.do("POST", topic+"/lookup", `{"keys":["absent","k"]}`).expect(200, `[null,`, `"partition":1`)
-	require.Equal(w, newer, `"`+found.field("etag")+`"`)
+	require.Equal(w, whole, `"`+found.field("etag")+`"`)
 
 	s.get(topic+"/history/k").expect(409, "PARTITIONED")
-	s.put(topic+"/keys/k", "x", "If-Match: "+newer).expect(409, "PARTITIONED")
+	s.put(topic+"/keys/k", "x", "If-Match: 0").expect(409, "PARTITIONED")
+	for _, header := range []string{"If-Match: " + older, `If-Match: "other"`, "If-Match: " + older + ", 0", "If-None-Match: *"} {
+		require.Equal(w, whole, s.put(topic+"/keys/k", "x", header).expect(412, "in partition 1").etag(), header)
+	}
 	s.put(topic+":2/keys/k", "x", "If-Match: "+newer).expect(412)
 	s.do("DELETE", topic+":1/keys/k", "", "If-Match: "+newer).expect(200)
 	s.get(topic+"/keys/k").expect(404, "KEY_NOT_FOUND")
 	s.get(topic+":2/keys/k").expect(200, "older")
 	s.do("DELETE", topic+"/keys/k", "").expect(200)
 	s.get(topic + ":2/keys/k").expect(404)
+	testTagsCoverAllPartitions(w)
+}
+
+func testTagsCoverAllPartitions(w fixture) {
+	const topic, key = "/v1/topics/grownkeys", "/v1/topics/grownkeys/keys/k"
+	s := w.start()
+	s.put(topic+"?keys=newest", "").expect(201)
+	beforeGrowth := s.put(key, "a").expect(200).etag()
+	s.do("PATCH", topic+"?partitions=3", "").expect(200)
+	s.put(key, "b", "If-Match: "+beforeGrowth).expect(200)
+	s.put(key, "x", "If-Match: "+beforeGrowth).expect(412)
+
+	// A tag from the topic's name is checked in all partitions, even if the write names one. So is the tag of that write.
+	local := s.put(topic+":1/keys/k", "c").expect(200).etag()
+	chained := s.put(topic+":1/keys/k", "d", "If-Match: "+s.get(key).expect(200, "c").etag()).expect(200).etag()
+	s.put(topic+":2/keys/k", "e").expect(200)
+	current := s.put(topic+":1/keys/k", "x", "If-Match: "+chained).expect(412).etag()
+	s.put(topic+":1/keys/k", "x", "If-Match: "+local+", "+chained).expect(412)
+	s.put(key, "f", "If-Match: "+chained+", "+current, "Logd-Delay: 1h").expect(200)
+
+	batch := `{"parts":[{"topic":"grownkeys","key":"k","if_match":` + s.get(key).expect(200, "f").etag() + `,"delete":true}]}`
+	s.do("POST", "/v1/batches", batch).expect(200)
+	s.do("POST", "/v1/batches", batch).expect(409, "CONFLICT")
+	s.get(topic + ":2/keys/k").expect(404)
+	s.put(key, "g", "If-None-Match: *").expect(200)
 }
 
 func testKeyConditions(w fixture) {

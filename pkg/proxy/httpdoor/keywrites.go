@@ -70,6 +70,7 @@ func (keyHandler) write(ctx context.Context, x *exchange, part keyPart) error {
 	if err != nil {
 		return err
 	}
+	conditions = conditions.forWrite(x.topic, x.backend.hasWholeConditions())
 	part.Condition, err = conditions.condition(x.backend.servedCluster())
 	if err != nil {
 		return err
@@ -89,12 +90,16 @@ func (keyHandler) write(ctx context.Context, x *exchange, part keyPart) error {
 		if !isConflict {
 			return err
 		}
-		if conditions.isSimple() || !conditions.hold(current) {
+		isSimple := conditions.isSimple()
+		if current != nil && current.isWhole {
+			conditions.match.dropOffsets() // the client may have seen that offset in another partition
+		}
+		if isSimple || !conditions.hold(current) {
 			x.setETag(current)
 			return withStatus(http.StatusPreconditionFailed, err)
 		}
 		// Without a condition, the next attempt could overwrite a record that arrives meanwhile.
-		part.Condition = expect(current)
+		part.Condition = conditions.expect(current)
 	}
 	return apierr.NotSent{Why: "the key changes faster than If-None-Match can be checked"}
 }
@@ -104,7 +109,7 @@ func (b *backend) conflictOf(err error) (current *etag, ok bool) {
 	info, _ := apierr.From(err)
 	conflict, ok := errors.AsType[apierr.KeyConflict](info.Err())
 	if conflict.Exists {
-		current = b.tagOf(conflict.TopicID, conflict.Offset)
+		current = b.tagOf(conflict.TopicID, conflict.Offset, conflict.HasPartition)
 		current.isErased = conflict.IsErased
 	}
 	return current, ok
@@ -130,7 +135,10 @@ func appendKeys(ctx context.Context, x *exchange, parts []keyPart, done string) 
 		w := writtenJSON{Topic: part.GetTopic(), Offset: resp.GetOffsets()[i], isDuplicate: resp.GetDuplicate()}
 		w.Partition, _ = placement.Last(resp.GetPlacements(), i)
 		if id := resp.GetTopicIds()[i]; id != 0 && !part.GetDelete() {
-			w.ETag = x.backend.tagOf(id, w.Offset).String()
+			// After a write that names a partition but is checked in all, the next write must be checked in all too.
+			_, namesPartition := record.ResolveTopic(part.GetTopic())
+			isWhole := w.Partition != nil || namesPartition && part.GetCondition().GetPartitionId() != 0
+			w.ETag = x.backend.tagOf(id, w.Offset, isWhole).String()
 		}
 		written = append(written, w)
 	}
@@ -158,7 +166,7 @@ func (keyHandler) writeBatch(ctx context.Context, x *exchange) error {
 	x.refuseDueHeaders("does not apply to a batch; give its parts due or priority")
 	var parts []keyPart
 	err = x.api.decoding.run(text, func() (err error) {
-		parts, err = parseParts(text, x.backend.servedCluster())
+		parts, err = parseParts(text, x.backend.servedCluster(), x.backend.hasWholeConditions())
 		return err
 	})
 	if err != nil {
@@ -176,7 +184,7 @@ func (keyHandler) writeBatch(ctx context.Context, x *exchange) error {
 	return x.respond(http.StatusOK, map[string][]writtenJSON{"parts": written})
 }
 
-func parseParts(text []byte, cluster string) (parts []keyPart, _ error) {
+func parseParts(text []byte, cluster string, hasWholeConditions bool) (parts []keyPart, _ error) {
 	var body struct {
 		Parts []partJSON `json:"parts"`
 	}
@@ -192,7 +200,7 @@ func parseParts(text []byte, cluster string) (parts []keyPart, _ error) {
 		if err := cmp.Or(err, dueErr); err != nil {
 			return nil, apierr.Invalid{Field: fmt.Sprintf("part %d", i+1), Why: err.Error()}
 		}
-		part.Condition, err = conditions.condition(cluster)
+		part.Condition, err = conditions.forWrite(in.Topic, hasWholeConditions).condition(cluster)
 		if err != nil {
 			return nil, err
 		}
@@ -219,7 +227,7 @@ func (in partJSON) parse() (_ *logv1.KeyRecords, p preconditions, _ error) {
 	if err := cmp.Or(err, noneErr, record.CheckTopic(in.Topic)); err != nil {
 		return nil, p, err
 	}
-	p = preconditions{match, noneMatch}
+	p = preconditions{match: match, noneMatch: noneMatch}
 	// A batch gets one attempt, so a KeyCondition must express all that the client asks for.
 	if !p.isSimple() {
 		return nil, p, errors.New(`give either one tag in if_match, or "if_none_match":"*"`)

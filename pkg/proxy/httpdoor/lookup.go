@@ -63,7 +63,7 @@ func (keyHandler) lookup(ctx context.Context, x *exchange) error {
 		if r == nil {
 			return nil
 		}
-		tag := x.backend.tagOfRecord(cmp.Or(result.GetPartitionId(), resp.GetTopicId()), r)
+		tag := x.backend.tagOfRecord(cmp.Or(result.GetPartitionId(), resp.GetTopicId()), r, result.Partition != nil)
 		return &taggedRecordJSON{form.inPartition(result.Partition).recordToJSON(r), tag.String()}
 	})
 	x.w.Header().Set("Logd-Topic-Id", strconv.FormatUint(resp.GetTopicId(), 10))

@@ -43,6 +43,8 @@ type Spec struct {
 	// LacksFetchByID is true if the cluster is known to have a format before 5. It may then have nodes that know the topics
 	// of Kafka's Fetch only by name.
 	LacksFetchByID bool
+	// HasWholeConditions is true if the cluster is known to have format 5, in which a condition can cover all partitions.
+	HasWholeConditions bool
 	// Term is the highest Raft term heard of.
 	Term uint64
 	// Leader leads at Term. If it is nil, no leader is known or reachable, and produces are held.
