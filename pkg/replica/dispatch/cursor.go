@@ -24,10 +24,12 @@ const commitDelay = 100 * time.Millisecond
 // cursor is the leader's in-memory state of a cursor.
 type cursor struct {
 	reader
-	owner      *Hold      // the exclusive stream; nil: none
-	epoch      uint64     // the epoch of the owner; 0 while it takes over
-	releasedAt time.Time  // when the last owner left
-	turn       cursorTurn // only in partition 0
+	owner      *Hold        // the exclusive stream; nil: none
+	epoch      uint64       // the epoch of the owner; 0 while it takes over
+	releasedAt time.Time    // when the last owner left
+	turn       cursorTurn   // only in partition 0
+	window     cursorWindow // only in partition 0
+	safe       safeRange
 	head       atomic.Pointer[cursorHead]
 	readers    readers
 }
@@ -43,8 +45,11 @@ type Step struct {
 	// BatchTokens says that the cluster accepts the done token of a batch; see record.Mark.Span. It is false if the next
 	// record may have to come from another partition (D9).
 	BatchTokens bool
+	// BatchEnd, if not 0, is the offset up to which the caller may read on in this partition, and keep each key's order (D9).
+	BatchEnd record.Offset
 
 	recordPosition record.Position
+	ends           *windowEnds // if not nil, the step looks for no record beyond them
 }
 
 // Next returns the first record after both the done token and the cursor's own offset. If there is none yet, it waits
@@ -163,7 +168,11 @@ func (t *term) step(r catalog.ConsumerView, s *Step) error {
 	s.Done.Offset = max(s.Done.Offset, next)
 	s.Position = r.Topic.Position
 	s.BatchTokens = r.Format >= entry.FormatExtended
-	for s.Done.Offset < r.Topic.ReadEnd() {
+	end := r.Topic.ReadEnd()
+	if s.ends != nil {
+		end = min(end, s.ends.of(partitionOf(r.Topic.Name)))
+	}
+	for s.Done.Offset < end {
 		rec, err := cur.read(t.topics, r.Topic, s.Done.Offset)
 		if lowest, gone := lostToRetention(err); gone {
 			s.Skipped += uint64(lowest - s.Done.Offset)

@@ -6,11 +6,21 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
+// This file keeps each key's order before format 5, one record at a time. From then on, windowcursor.go does that.
+
 // cursorHead says that a partition's records from an offset on lie at or after a position. It saves reading each partition in each call.
 type cursorHead struct {
 	epoch    uint64
 	offset   record.Offset
 	position record.Position
+}
+
+// visitWithoutWindows is visitInTurn for a topic without keys, or before format 5.
+func (c *cursorCall) visitWithoutWindows(ctx context.Context, partitions []int) error {
+	if err := c.visitInTurn(ctx, partitions, nil); err != nil || !c.result.Found {
+		return err
+	}
+	return c.keepKeyOrder(ctx)
 }
 
 // keepKeyOrder replaces the record in c.result with the oldest unread one, if that may share its key with another partition (D9).

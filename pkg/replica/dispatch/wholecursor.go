@@ -10,6 +10,7 @@ import (
 
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
@@ -104,10 +105,16 @@ func (c *cursorCall) await(ctx context.Context, deadline time.Time) error {
 	var news catalog.PartitionNews
 	for {
 		news = c.t.topics.WatchPartitions(c.name, news.Version)
-		if _, err := c.t.lookupInEpoch(c.at.Consumer, c.at.Epoch); err != nil {
+		own, err := c.t.lookupInEpoch(c.at.Consumer, c.at.Epoch)
+		if err != nil {
 			return err
 		}
-		if err := c.visitInTurn(ctx, news.Changed); err != nil || c.result.Found || !time.Now().Before(deadline) {
+		if own.Format >= entry.Format5 && own.Topic.HasPartitionedKeys() {
+			err = c.visitInWindows(ctx, news.Changed)
+		} else {
+			err = c.visitWithoutWindows(ctx, news.Changed)
+		}
+		if err != nil || c.result.Found || !time.Now().Before(deadline) {
 			return err
 		}
 		leave, err := c.t.addWaiter(c.caller)
@@ -122,8 +129,8 @@ func (c *cursorCall) await(ctx context.Context, deadline time.Time) error {
 	}
 }
 
-// visitInTurn visits the sorted partitions until one has a record.
-func (c *cursorCall) visitInTurn(ctx context.Context, partitions []int) error {
+// visitInTurn visits the sorted partitions until one has a record. ends may be nil.
+func (c *cursorCall) visitInTurn(ctx context.Context, partitions []int, ends *windowEnds) error {
 	current, isOver := c.turn()
 	first := current.partition
 	if isOver {
@@ -132,7 +139,7 @@ func (c *cursorCall) visitInTurn(ctx context.Context, partitions []int) error {
 	start, _ := slices.BinarySearch(partitions, first)
 	for i := range partitions {
 		partition := partitions[(start+i)%len(partitions)]
-		from, err := c.visit(ctx, partition)
+		from, err := c.visit(ctx, partition, ends)
 		if err != nil {
 			return err
 		}
@@ -142,7 +149,7 @@ func (c *cursorCall) visitInTurn(ctx context.Context, partitions []int) error {
 		if isOver || partition != current.partition {
 			c.setTurn(cursorTurn{partition, from, c.result.Done.Offset - 1 + turnOffsets})
 		}
-		return c.keepKeyOrder(ctx)
+		return nil
 	}
 	return nil
 }
@@ -170,7 +177,7 @@ func (c *cursorCall) setTurn(next cursorTurn) {
 }
 
 // visit looks for a partition's next record, and returns the offset from which it has looked.
-func (c *cursorCall) visit(ctx context.Context, partition int) (from record.Offset, _ error) {
+func (c *cursorCall) visit(ctx context.Context, partition int, ends *windowEnds) (from record.Offset, _ error) {
 	r, err := c.open(ctx, inPartition(c.name, partition))
 	if err != nil || r.Consumer == nil {
 		return 0, err
@@ -183,7 +190,7 @@ func (c *cursorCall) visit(ctx context.Context, partition int) (from record.Offs
 	} else if from >= r.Topic.ReadEnd() {
 		return from, nil
 	}
-	s := Step{Done: at}
+	s := Step{Done: at, ends: ends}
 	_, err = c.t.awaitStep(ctx, at, &s)
 	// Without a record, the caller stays in its partition, unless it has yet to hear of records that retention has deleted.
 	isBestIdle := s.Skipped > 0 || isOwn && c.result.Skipped == 0

@@ -259,7 +259,9 @@ func (o *oracle) checkKeyOrder(n *simNode, token record.Mark, cursors []*simCons
 		for _, offset := range c.topic.byKey[keyOf(delivered.text)] {
 			older := simInput{c, offset}
 			isPassed := c.isFinished(offset) || o.consumed.handled[older] || o.isGone(older)
-			if delivered.isIndexed && c.topic.records[offset].position < delivered.position && !isPassed {
+			// Within a window, the tombstones of one key come in any order.
+			areTombstones := delivered.isTombstone && c.topic.records[offset].isTombstone
+			if delivered.isIndexed && c.topic.records[offset].position < delivered.position && !isPassed && !areTombstones {
 				o.violateLocked(ruleKeyOrder, "%s delivers %s before %s, which has the same key and is older", n.id, in, older)
 			}
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/authz"
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/dispatch"
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/server/internal/call"
@@ -53,6 +54,12 @@ func (s *Service) ConsumeCursor(ctx context.Context, req *logv1.TopicConsumeRequ
 			}
 			return pollResult{}, apierr.TombstonesMissed{Topic: topic, Offset: uint64(missed.Offset)}
 		}
+		if revived, ok := errors.AsType[*catalog.RevivedKeyError](err); ok {
+			return pollResult{}, apierr.Partitioned{Topic: revived.Topic, Partitions: uint32(revived.Partitions), Why: revived.Error()}
+		}
+		if errors.Is(err, catalog.ErrNotIndexed) { // the check for revived keys needs the index
+			return pollResult{}, apierr.NotRead{Why: call.ExplainLookup(name.askedTopic, err)}
+		}
 		if err != nil {
 			return pollResult{}, err
 		}
@@ -66,7 +73,8 @@ func (s *Service) ConsumeCursor(ctx context.Context, req *logv1.TopicConsumeRequ
 		step.Times.IsWanted = req.GetWithTimes()
 		response := cursorResponse(&step)
 		if isWhole && (step.Found || step.Skipped > 0) {
-			response, err = proto.MarshalOptions{}.MarshalAppend(response, &logv1.ConsumeResponse{Partition: new(uint32(partition))})
+			ofPartition := &logv1.ConsumeResponse{Partition: new(uint32(partition)), BatchEnd: uint64(step.BatchEnd)}
+			response, err = proto.MarshalOptions{}.MarshalAppend(response, ofPartition)
 		}
 		return pollResult{response, len(step.Record), step.Position}, err
 	})
