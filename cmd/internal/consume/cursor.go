@@ -115,14 +115,14 @@ func (p *cursorPrinter) streamOne(ctx context.Context, partition *uint32) error 
 // stream prints and commits the records of the streams that open reads. They stay open until the last commit is durable, so that the
 // next owner of an exclusive cursor gets no redelivery.
 func (p *cursorPrinter) stream(ctx context.Context, open func(context.Context, readFunc) error) error {
-	var reader sync.WaitGroup
-	defer reader.Wait()
-	// An interrupt ends only the printing. The last commit still needs the stream's context.
-	streamCtx, release := context.WithCancel(context.WithoutCancel(ctx))
-	defer release()
-	printCtx, stop := context.WithCancelCause(ctx)
-	defer stop(nil)
-	read := func(streamCtx context.Context, cursor *client.Cursor, owner client.FollowOptions, partition *uint32) error {
+	return p.whileCommitting(ctx, func(streamCtx, printCtx context.Context, stop context.CancelCauseFunc) error {
+		return open(streamCtx, p.printerOfStreams(printCtx, stop))
+	})
+}
+
+// printerOfStreams returns a function that prints until printCtx ends. It calls stop if no record is to follow.
+func (p *cursorPrinter) printerOfStreams(printCtx context.Context, stop context.CancelCauseFunc) readFunc {
+	return func(streamCtx context.Context, cursor *client.Cursor, owner client.FollowOptions, partition *uint32) error {
 		return cursor.Follow(streamCtx, owner, func(res *logv1.ConsumeResponse) error {
 			res.Partition = partition
 			if p.isFenced(res) {
@@ -136,7 +136,18 @@ func (p *cursorPrinter) stream(ctx context.Context, open func(context.Context, r
 			return nil
 		})
 	}
-	reader.Go(func() { stop(open(streamCtx, read)) })
+}
+
+// whileCommitting runs work, and commits what that prints. printCtx ends before the last commit, and streamCtx after it.
+func (p *cursorPrinter) whileCommitting(ctx context.Context, work func(streamCtx, printCtx context.Context, stop context.CancelCauseFunc) error) error {
+	var reader sync.WaitGroup
+	defer reader.Wait()
+	// An interrupt ends only the printing. The last commit still needs the stream's context.
+	streamCtx, release := context.WithCancel(context.WithoutCancel(ctx))
+	defer release()
+	printCtx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	reader.Go(func() { stop(work(streamCtx, printCtx, stop)) })
 	stop(p.commitLoop(printCtx))
 	cause := context.Cause(printCtx)
 	p.isBroken = errors.Is(cause, syscall.EPIPE)

@@ -21,6 +21,9 @@ func (p *cursorPrinter) streamPartitions(ctx context.Context, leader *client.Cli
 	if p.isFinished(ctx) {
 		return nil
 	}
+	if isFinished, err := p.printInBatches(ctx, leader); err != nil || isFinished {
+		return err
+	}
 	if p.Follow || p.Ownership.Exclusive {
 		warnOfKeyOrder(ctx, p.connect, p.Consumer.Topic, p.Warnf)
 	}

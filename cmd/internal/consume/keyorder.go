@@ -8,6 +8,9 @@ import (
 	"syscall"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"github.com/logd-io/logd/internal/cli"
 	"github.com/logd-io/logd/internal/scan"
 	"github.com/logd-io/logd/internal/wait"
@@ -36,6 +39,7 @@ func warnOfKeyOrder(ctx context.Context, connect *cli.Connect, topic string, war
 func hasKeys(t *logv1.Topic) bool { return t.GetKeys() != logv1.KeyMode_KEY_MODE_UNSPECIFIED }
 
 // printInKeyOrder prints and commits records in the leader's order, for as long as their keys may be in several partitions.
+// It serves clusters before format 5, which send no batch_end.
 func (p *cursorPrinter) printInKeyOrder(ctx context.Context, leader *client.Client) (isFinished bool, _ error) {
 	if p.Ownership.Exclusive { // only a stream can own a cursor
 		return false, nil
@@ -53,7 +57,7 @@ func (p *cursorPrinter) printInKeyOrder(ctx context.Context, leader *client.Clie
 
 // printSingly returns nil once streams may read the rest, and errEnd if nothing more is to be printed.
 func (p *cursorPrinter) printSingly(ctx context.Context) error {
-	res, err := p.next(ctx, "")
+	res, err := p.next(ctx, "", 0)
 	if err != nil || !scan.IsInKeyOrder(res) {
 		return err
 	}
@@ -73,7 +77,7 @@ func (p *cursorPrinter) printSingly(ctx context.Context) error {
 		if err := p.out.sync(); err != nil {
 			return err
 		}
-		res, err = p.next(ctx, res.GetDone())
+		res, err = p.next(ctx, res.GetDone(), 0)
 		if err != nil || !scan.IsInKeyOrder(res) {
 			return err
 		}
@@ -89,11 +93,11 @@ func (p *cursorPrinter) describe(ctx context.Context) (c *logv1.Cursor, _ error)
 	return c, err
 }
 
-// next is Cursor.Next without waiting for a record. Like a stream, it follows a rewind, and with Follow it outlasts an outage.
-func (p *cursorPrinter) next(ctx context.Context, done string) (res *logv1.ConsumeResponse, _ error) {
+// next is Cursor.Next. Like a stream, it follows a rewind, and with Follow it outlasts an outage.
+func (p *cursorPrinter) next(ctx context.Context, done string, patience time.Duration) (res *logv1.ConsumeResponse, _ error) {
 	for {
 		err := p.connect.RetryWhileNotLeader(ctx, func(ctx context.Context) (err error) {
-			res, err = p.cursor.Next(ctx, done, 0)
+			res, err = p.cursor.Next(ctx, done, patience)
 			return err
 		})
 		switch reason := apierr.ReasonOf(err); {
@@ -102,7 +106,7 @@ func (p *cursorPrinter) next(ctx context.Context, done string) (res *logv1.Consu
 		case reason == apierr.ReasonCursorMoved:
 			done = ""
 			_, err = p.describe(ctx) // Next would create a deleted cursor again
-		case p.Follow && (mayPass(err) || reason == apierr.ReasonNotLeader):
+		case p.Follow && (mayPass(err) || reason == apierr.ReasonNotLeader || status.Code(err) == codes.DeadlineExceeded):
 			err = wait.Sleep(ctx, commitInterval)
 		}
 		if err != nil {

@@ -16,9 +16,11 @@ import (
 // output writes the lines of a cursor, and tracks which are delivered and so may be committed. A line in a pipe is
 // delivered once the reader has taken all of it. Any other line is delivered once it is written.
 type output struct {
-	w       io.Writer
-	stream  cli.Stream
-	syncErr error // only the committing goroutine uses it
+	w      io.Writer
+	stream cli.Stream
+
+	syncMu  sync.Mutex
+	syncErr error // guarded by syncMu
 
 	mu        sync.Mutex // guards the fields below; not held during a write, which may block
 	size      int64      // the bytes written
@@ -143,6 +145,8 @@ func (o *output) drain(ctx context.Context, patience time.Duration) error {
 
 // sync makes the output durable if it is a file. A failure is final, since a second fsync may hide it.
 func (o *output) sync() error {
+	o.syncMu.Lock()
+	defer o.syncMu.Unlock()
 	if f, ok := o.w.(*os.File); ok && o.syncErr == nil && o.stream.IsFile() {
 		o.syncErr = f.Sync()
 	}

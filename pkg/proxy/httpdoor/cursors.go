@@ -86,7 +86,7 @@ func (h cursorHandler) sendBatch(ctx context.Context, x *exchange, first *logv1.
 		if err := page.add(ctx, first.GetRecord()); err != nil {
 			return err
 		}
-		if n > 1 && !scan.IsInKeyOrder(first) {
+		if n > 1 {
 			done, _ = h.extendBatch(ctx, x, &page, first, n-1) // a shorter batch is valid, and the next call meets an error that lasts
 			done = batchToken(first, done)
 		}
@@ -104,8 +104,9 @@ func (h cursorHandler) sendBatch(ctx context.Context, x *exchange, first *logv1.
 // refuse the batch's output after another reader has finished a part of it.
 func batchToken(first *logv1.ConsumeResponse, end string) string {
 	m, err := record.ParseToken("done", end)
+	isAccepted := first.GetBatchTokens() || first.GetBatchEnd() > 0
 	// Even one record needs the span if a hole follows it, since another reader's token may end before that hole.
-	if err != nil || !first.GetBatchTokens() || end == first.GetDone() {
+	if err != nil || !isAccepted || end == first.GetDone() {
 		return end
 	}
 	m.Span = uint64(m.Offset) - first.GetRecord().GetOffset()
@@ -116,26 +117,40 @@ func batchToken(first *logv1.ConsumeResponse, end string) string {
 // to the topic's end.
 const batchPatience = 3 * time.Second
 
+// batchEnd returns the offset before which the batch with that first record must end.
+func (cursorHandler) batchEnd(ctx context.Context, x *exchange, first *logv1.ConsumeResponse) (uint64, error) {
+	if first.GetBatchEnd() > 0 {
+		return first.GetBatchEnd(), nil
+	}
+	next := first.GetRecord().GetOffset() + 1
+	if scan.IsInKeyOrder(first) {
+		return next, nil
+	}
+	topic, err := topicSource{x}.Offsets(ctx, nil)
+	if err != nil || topic.GetNext() <= next || first.Partition == nil {
+		return topic.GetNext(), err
+	}
+	// A record that was appended since the first call may have to wait for an older one of its key in another partition.
+	repeated := &logv1.TopicConsumeRequest{Topic: record.BaseTopic(x.topic), Cursor: x.name(), Done: x.params.Get("done")}
+	var again logv1.ConsumeResponse
+	if err := x.backend.call(ctx, logv1.Topics_Consume_FullMethodName, repeated, &again); err != nil || scan.IsInKeyOrder(&again) {
+		return next, err
+	}
+	return topic.GetNext(), nil
+}
+
 // extendBatch adds up to n existing records that follow the first one. It returns the token of the page's last record, also
 // with an error. It uses a stream, since another Consume would commit records that the client has not seen.
-func (cursorHandler) extendBatch(ctx context.Context, x *exchange, page *recordPage, first *logv1.ConsumeResponse, n uint64) (string, error) {
+func (h cursorHandler) extendBatch(ctx context.Context, x *exchange, page *recordPage, first *logv1.ConsumeResponse, n uint64) (string, error) {
 	next := first.GetRecord().GetOffset() + 1
 	done := first.GetDone()
-	topic, err := topicSource{x}.Offsets(ctx, nil)
+	end, err := h.batchEnd(ctx, x, first)
 	// At the end of the topic, the stream would wait and delay the record that the page has.
-	if err != nil || topic.GetNext() <= next {
-		return first.GetDone(), err
-	}
-	if first.Partition != nil {
-		// A record that was appended since the first call may have to wait for an older one of its key in another partition.
-		repeated := &logv1.TopicConsumeRequest{Topic: record.BaseTopic(x.topic), Cursor: x.name(), Done: x.params.Get("done")}
-		var again logv1.ConsumeResponse
-		if err := x.backend.call(ctx, logv1.Topics_Consume_FullMethodName, repeated, &again); err != nil || scan.IsInKeyOrder(&again) {
-			return done, err
-		}
+	if err != nil || end <= next {
+		return done, err
 	}
 	req := &logv1.TopicConsumeRequest{Topic: x.topic, Cursor: x.name(), Done: done, WithHoles: true, WithTimes: true}
-	rest := scan.Span{First: next, Next: topic.GetNext()}
+	rest := scan.Span{First: next, Next: end}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	overtaken := time.AfterFunc(batchPatience, cancel)
@@ -147,7 +162,12 @@ func (cursorHandler) extendBatch(ctx context.Context, x *exchange, page *recordP
 			return scan.ErrStop
 		}
 		if _, rec, _ := cutField(response, recordField); rec != nil {
-			err := x.memory.withRecord(ctx, response, func(r *logv1.Record) error { return page.add(ctx, r) })
+			err := x.memory.withRecord(ctx, response, func(r *logv1.Record) error {
+				if r.GetOffset() >= end { // another reader has moved the cursor, and this record may overtake one of its key
+					return scan.ErrStop
+				}
+				return page.add(ctx, r)
+			})
 			if err != nil {
 				return err
 			}
