@@ -31,6 +31,8 @@ type Finish struct {
 	rc    *receiver
 	pick  *pick
 
+	sharesKeys bool // its next jobs depend on other partitions, so no round of its own queue can pick them
+
 	parts   []*Finish // one for each partition, which stand in for this one
 	indexes []int     // of a part: where the whole has its receipts
 }
@@ -208,6 +210,11 @@ func (g *finishGroup) add(r *round, f *Finish) {
 }
 
 func (g *finishGroup) pick(r *round, f *Finish) {
+	f.sharesKeys = r.sharesKeys()
+	if f.sharesKeys {
+		f.rc.successors = nil // an older job of the key may wait in another partition
+		return
+	}
 	if !r.Consumer.Paused {
 		if expired := r.review(); expired != nil {
 			g.expired = append(g.expired, expired)
@@ -230,7 +237,7 @@ func (g *finishGroup) pick(r *round, f *Finish) {
 // reports why.
 func (g *finishGroup) pickAfterCommit(ctx context.Context, all []*Finish) {
 	for _, f := range all {
-		if f.parts != nil {
+		if f.parts != nil || f.sharesKeys {
 			g.pickWhole(f)
 			continue
 		}

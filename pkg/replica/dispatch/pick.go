@@ -25,7 +25,8 @@ const (
 // pick chooses jobs for one receiver. Its methods run with the queue's mu held.
 type pick struct {
 	*round
-	rc *receiver
+	rc   *receiver
+	keys *sharedKeys // nil unless the queue shares its keys with other partitions
 
 	deliveries  []Delivery
 	bytes       int
@@ -37,6 +38,8 @@ type pick struct {
 	number      uint64 // of its leases
 	free        int    // how many more leases max_in_flight permits
 	summary     jobs.Summary
+
+	waitsElsewhere bool // a change in another partition may free a job
 
 	err      error               // reading a record has failed
 	evicted  error               // the record of a job is in the bucket
@@ -51,6 +54,13 @@ func (r *round) pick(rc *receiver) *pick {
 	p := &pick{round: r, rc: rc, summary: r.table.Summary()}
 	if r.Consumer.Paused || rc.isReplaced() {
 		return p
+	}
+	if rc.keys != nil && r.sharesKeys() {
+		p.keys = rc.keys
+		if rc.whole != nil && !p.keys.isCurrent(r) {
+			p.waitElsewhere(nil) // that change wakes the receiver
+			return p
+		}
 	}
 	p.free = int(r.Consumer.MaxOpen) - r.inFlight(&p.summary) - rc.leasesElsewhere
 	marks := len(r.marks)
@@ -193,7 +203,7 @@ func (p *pick) mayPassEvicted() bool {
 
 // tableToScan returns the table over which appendDue may iterate.
 func (p *pick) tableToScan() *jobs.Table {
-	if p.mayPassEvicted() {
+	if p.mayPassEvicted() || p.keys != nil {
 		// The loop then calls the catalog, with the table locked. The catalog locks the queue's own table under its lock
 		// when it copies all consumers, so the two would deadlock.
 		return p.table.Clone()
@@ -217,6 +227,7 @@ func (p *pick) appendDue(due []*jobs.Job, oldest iter.Seq[*jobs.Job]) []*jobs.Jo
 				return due
 			}
 		case p.pending[j.Offset] > 0 || j.Offset >= p.Topic.ReadEnd(): // the table may be ahead of the catalog
+		case p.waitsForKey(j): // it is no suspect: any number of such jobs may precede one that can run
 		case hasIsolated && p.needsIsolation(j):
 			suspects++
 			p.leavesJobs = true
@@ -259,7 +270,7 @@ func (p *pick) pickFresh() {
 		case p.isStrict():
 			p.limit = p.inFlightLimit()
 			return
-		case !p.hasFreeLease():
+		case !p.hasFreeLease(), !p.isInWindow(j.Offset):
 			return
 		default:
 			if !p.take(&j) {
@@ -385,7 +396,7 @@ func (p *pick) decide(j *jobs.Job, rec stored) record.Mark {
 // isKeyBusy reports whether another job has the key of j, or is about to get it.
 func (p *pick) isKeyBusy(j *jobs.Job, key uint64) bool {
 	// A ready or delayed job has its key already, so the marks in flight for that key only line up behind it.
-	return p.table.IsKeyTaken(key, j.Offset) || p.pendingKeys[key] > 0 && j.State < jobs.Leased
+	return p.table.IsKeyTaken(key, j.Offset) || j.State < jobs.Leased && (p.pendingKeys[key].marks > 0 || p.isKeyBusyElsewhere(key))
 }
 
 // isStillScheduled reports whether only its record shows that a job is not due. So it is in a queue that was created or
@@ -401,8 +412,13 @@ func (p *pick) canReadAhead() bool { return p.Quota.Plus(len(p.pending)).IsBelow
 func (p *pick) admit(j *jobs.Job, a record.Action) bool {
 	// Marks in flight count as rows. Otherwise concurrent rounds would together pass the limit.
 	quota := p.Quota.Plus(len(p.pending))
+	blocked := p.summary.Counts[jobs.Blocked] + uint64(len(p.pending)-p.pendingLeases)
+	if p.keys != nil {
+		// Jobs that wait for other partitions are ready in their own table. Its other ready jobs are about to leave.
+		blocked += p.summary.Counts[jobs.Ready]
+	}
 	switch maxBlocked := p.Consumer.Effective().MaxBlocked; {
-	case a == record.Block && p.summary.Counts[jobs.Blocked]+uint64(len(p.pending)-p.pendingLeases) >= uint64(maxBlocked):
+	case a == record.Block && blocked >= uint64(maxBlocked):
 		p.limit = &LimitError{fmt.Sprintf("%s has %d jobs that wait for their keys, as many as its max_blocked allows", p.Consumer.Consumer, maxBlocked)}
 		return false
 	case a == record.Cancel, j.End() == j.Offset+1:

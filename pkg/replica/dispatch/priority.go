@@ -105,7 +105,10 @@ func (r *round) urgency() (best record.Priority, changesAt time.Time) {
 				changeBy(r.now.Add(reviewInterval)) // the time of jobs may jump ahead
 				break
 			}
-			if r.pending[j.Offset] == 0 {
+			// A job that waits for another partition must not keep the turn from it.
+			if until := r.waiters[j.Offset].seenAt.Add(waiterRankTime); r.now.Before(until) {
+				changeBy(until)
+			} else if r.pending[j.Offset] == 0 {
 				best = priority
 				break
 			}

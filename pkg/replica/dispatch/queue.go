@@ -21,7 +21,7 @@ type queue struct {
 	state     *epochState
 	rate      leaseRate   // outlasts a rewind
 	changed   wait.Signal // fired when a job may have become free without a change of the replicated state
-	isWatched bool        // by a wholeQueue
+	isWatched bool        // by a wholeQueue, or by the receivers of other partitions
 }
 
 // lobby has the receivers of a queue or a wholeQueue.
@@ -45,9 +45,13 @@ type epochState struct {
 
 	// The marks of these picked jobs are in flight.
 	pending       map[record.Offset]int
-	pendingKeys   map[uint64]int
+	pendingKeys   map[uint64]pendingKey
 	pendingLeases int
 	nextFresh     record.Offset // the fresh jobs below it are pending
+
+	// A queue that shares its keys with other partitions remembers these to save work. Either may be nil or outdated.
+	waiters   map[record.Offset]waiter
+	positions map[record.Offset]record.Position
 
 	skippedFloor catalog.FloorVersion // a floor below which the table has no rows
 	searched     record.Offset        // findScheduled has read the fresh jobs below it
@@ -55,6 +59,9 @@ type epochState struct {
 	hasEvicted   bool // a pick has met a due job whose record is in the bucket
 	isFreshTurn  bool // the next pick begins with fresh jobs
 }
+
+// pendingKey counts the marks in flight for the jobs of one key, and the leases among them.
+type pendingKey struct{ marks, leases int }
 
 // queue returns the in-memory state of a queue.
 func (t *term) queue(name record.Consumer) *queue {
@@ -67,7 +74,7 @@ func newEpochState(c *machine.Consumer) *epochState {
 	return &epochState{
 		epoch: c.Epoch, table: c.Jobs,
 		leases: make(map[record.Offset]*lease), cancelled: make(map[record.Offset]time.Time), isolated: make(map[uint32]record.Offset),
-		pending: make(map[record.Offset]int), pendingKeys: make(map[uint64]int),
+		pending: make(map[record.Offset]int), pendingKeys: make(map[uint64]pendingKey),
 	}
 }
 
@@ -155,11 +162,18 @@ func (r *round) countPending(m *record.Mark, delta int) {
 		r.pendingLeases += delta
 		r.q.rate.reserved += delta
 	}
-	if m.Key != 0 {
-		r.pendingKeys[m.Key] += delta
-		if r.pendingKeys[m.Key] == 0 {
-			delete(r.pendingKeys, m.Key)
-		}
+	if m.Key == 0 {
+		return
+	}
+	key := r.pendingKeys[m.Key]
+	key.marks += delta
+	if isLease(m) {
+		key.leases += delta
+	}
+	if key.marks == 0 {
+		delete(r.pendingKeys, m.Key)
+	} else {
+		r.pendingKeys[m.Key] = key
 	}
 }
 

@@ -67,6 +67,7 @@ type receiver struct {
 	stop        context.CancelCauseFunc // ends the call's wait
 	isConfirmed bool                    // the call has made sure that this node leads (D2)
 	hasTurn     bool
+	keys        *sharedKeys // not nil during proposeWithKeys
 
 	// A receiver of all partitions has the name and the epoch of the first, and these fields.
 	whole               *wholeQueue
@@ -242,27 +243,42 @@ func (rc *receiver) takeOnce(ctx context.Context) (*pick, error) {
 // propose returns a pick whose marks are proposed, or else the marks that end expired leases.
 func (rc *receiver) propose() (p *pick, expired []record.Mark, err error) {
 	if rc.whole != nil {
-		return rc.whole.propose(rc)
+		p, expired, err = rc.whole.propose(rc)
+	} else {
+		p, expired, err = rc.proposeInPartition()
 	}
+	if errors.Is(err, errSharesKeys) {
+		return rc.proposeWithKeys()
+	}
+	return p, expired, err
+}
+
+// proposeInPartition is receiver.propose for a receiver of one partition.
+func (rc *receiver) proposeInPartition() (p *pick, expired []record.Mark, err error) {
+	var pickErr error
 	_, err = rc.t.propose(rc.name, rc.epoch, func(r *round) {
-		p, expired = r.reviewAndPick(rc)
+		p, expired, pickErr = r.reviewAndPick(rc)
 		if p != nil {
 			// The channel is taken under the lock. Otherwise the receiver could miss a job that is freed before it waits.
 			p.freed = r.q.changed.Next()
 		}
 	})
-	return p, expired, err
+	return p, expired, cmp.Or(err, pickErr)
 }
 
-// reviewAndPick picks only if no lease has expired.
-func (r *round) reviewAndPick(rc *receiver) (_ *pick, expired []record.Mark) {
+// reviewAndPick picks only if no lease has expired. Its only error is errSharesKeys.
+func (r *round) reviewAndPick(rc *receiver) (_ *pick, expired []record.Mark, _ error) {
+	// Only the round can tell, since by_key may be set at any time.
+	if rc.keys == nil && r.sharesKeys() {
+		return nil, nil, errSharesKeys
+	}
 	if !r.Consumer.Paused {
 		expired = r.review()
 	}
 	if expired != nil {
-		return nil, expired
+		return nil, expired, nil
 	}
-	return r.pick(rc), nil
+	return r.pick(rc), nil, nil
 }
 
 func (p *pick) isIdle() bool { return len(p.marks) == 0 && len(p.deliveries) == 0 }

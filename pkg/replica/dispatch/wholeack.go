@@ -112,7 +112,7 @@ func (g *finishGroup) pickAnywhere(whole []*Finish) {
 	}
 }
 
-// pickWhole is finishGroup.pick for all partitions. After a failure the worker gets no jobs, and its Receive reports why.
+// pickWhole is finishGroup.pick where other partitions matter. After a failure the worker gets no jobs, and its Receive reports why.
 func (g *finishGroup) pickWhole(f *Finish) {
 	f.round = nil
 	if g.bytesLeft <= 0 { // the pick would take every partition for idle

@@ -23,6 +23,7 @@ type wholeQueue struct {
 	inFlight   int               // the sum of the partitions
 	turns      [ordinary + 1]int // the next partition for each priority
 	searches   uint64
+	window     window // of a by_key queue
 }
 
 // partitionQueue is what a wholeQueue knows of one partition. It is zero for a missing row of dead letters.
@@ -51,6 +52,11 @@ func (w *wholeQueue) propose(rc *receiver) (*pick, []record.Mark, error) {
 	}
 	if expired, err := w.rankAgain(rc, idle.now); err != nil || expired != nil {
 		return nil, expired, err
+	}
+	if rc.keys != nil {
+		// This follows the refresh, so a later change of what it sees is news.
+		rc.keys.load(rc.t, rc.name)
+		rc.keys.window, rc.keys.windowErr = w.findWindow(rc)
 	}
 	w.searches++
 	rc.isIsolatedElsewhere = w.hasIsolated(rc)
@@ -165,15 +171,17 @@ func (w *wholeQueue) try(rc *receiver, part *partitionQueue) (p *pick, expired [
 			rc.priorityElsewhere = rival.priority
 		}
 	}
+	var pickErr error
 	_, err = rc.t.propose(part.queue.Consumer, part.queue.Epoch, func(r *round) {
-		p, expired = r.reviewAndPick(rc)
+		p, expired, pickErr = r.reviewAndPick(rc)
 		w.note(part, r)
 	})
+	err = cmp.Or(err, pickErr)
 	part.search = w.searches
 	if err != nil || expired != nil || !p.isIdle() {
 		return p, expired, err
 	}
-	part.mayHaveJobs = p.err != nil || p.evicted != nil || p.leavesJobs
+	part.mayHaveJobs = p.err != nil || p.evicted != nil || p.leavesJobs || p.waitsElsewhere
 	part.limit = p.limit
 	part.needsLease = p.limit != nil && p.free <= 0
 	if !p.rescanAt.IsZero() {

@@ -123,6 +123,13 @@ func (t *Table) Successor(key uint64) *Job {
 	return t.firstWithKey(key, Blocked)
 }
 
+// Line returns the holder of a key and its Successor at one moment. Either may be nil.
+func (t *Table) Line(key uint64) (holder, next *Job) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.firstWithKey(key, Leased), t.firstWithKey(key, Blocked)
+}
+
 // Unfinished returns the first job in [from, to) that is neither finished nor dead, or to, and the number of such jobs.
 // It visits the rows outside that range.
 func (t *Table) Unfinished(from, to record.Offset) (first record.Offset, count uint64) {
