@@ -37,6 +37,7 @@ func (q *Query) HasOffsets() bool {
 }
 
 // Walk scans all partitions of a topic, one after the other. It resolves the query for each when it gets there.
+// It keeps no order between partitions, so it serves only a key that lies in one, and clusters that cannot serve a Whole.
 type Walk struct {
 	Topic string // the bare name
 	Query Query  // without offsets; its TopicID is that of partition 0, which Read sets

@@ -6,6 +6,8 @@
 // is deleted and created again ends the scan with TOPIC_NOT_FOUND. Each Read takes a page from one end of the range.
 // What remains is again a range, so a client can resume at any server, and no server keeps state for it.
 //
+// A Scan reads one partition. A Whole reads all partitions of a topic through one stream, which needs format 5.
+//
 // Records stay encoded as ConsumeResponses. A filter is then cheap, and memory is easy to bound: a decoded record with
 // many headers can take a hundred times its encoded size.
 package scan
@@ -122,10 +124,8 @@ func Open(ctx context.Context, src Source, q Query) (*Scan, error) {
 	}
 	first = max(first, topic.First)
 	rest := Span{id, first, max(first, min(next, topic.Next)), q.Clean}
-	s := &Scan{src: src, query: q, matcher: q.Filter.Matcher(), rest: rest, isAnchored: q.From.Exact, window: firstWindow}
-	if q.Filter.Key != "" {
-		s.index, _ = src.(Index)
-	}
+	s := &Scan{query: q, matcher: q.Filter.Matcher(), rest: rest, isAnchored: q.From.Exact, window: firstWindow}
+	s.SetSource(src)
 	return s, nil
 }
 
@@ -153,6 +153,14 @@ func askLeader(ctx context.Context, src Source, topicID uint64) (Span, error) {
 func asOutOfRange(err error) (apierr.OutOfRange, bool) {
 	info, _ := apierr.From(err)
 	return errors.AsType[apierr.OutOfRange](info.Err())
+}
+
+// SetSource makes the scan go on with another name of the same partition, such as orders:0 after orders has grown.
+func (s *Scan) SetSource(src Source) {
+	s.src = src
+	if s.query.Filter.Key != "" {
+		s.index, _ = src.(Index)
+	}
 }
 
 // Rest returns the part of the range that is unread. A Query with its offsets and its id resumes the scan.

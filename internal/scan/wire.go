@@ -8,20 +8,27 @@ import (
 
 // Field numbers in log.proto and keys.proto.
 const (
-	keyPageRecords  protowire.Number = 1
-	keyPageNext     protowire.Number = 4
-	keyPageClean    protowire.Number = 6
-	responseRecord  protowire.Number = 2
-	responseClean   protowire.Number = 5
-	responseHoleEnd protowire.Number = 6
-	recordValue     protowire.Number = 1
-	recordOffset    protowire.Number = 2
-	recordKey       protowire.Number = 5
-	recordHeaders   protowire.Number = 6
-	recordTimestamp protowire.Number = 7
-	recordAppended  protowire.Number = 2046
-	headerName      protowire.Number = 1
-	headerValue     protowire.Number = 2
+	keyPageRecords     protowire.Number = 1
+	keyPageTopicID     protowire.Number = 2
+	keyPageMore        protowire.Number = 3
+	keyPageNext        protowire.Number = 4
+	keyPageClean       protowire.Number = 6
+	responseRecord     protowire.Number = 2
+	responseClean      protowire.Number = 5
+	responseHoleEnd    protowire.Number = 6
+	responsePartition  protowire.Number = 8
+	responseBookmark   protowire.Number = 12
+	responseIsEnd      protowire.Number = 13
+	responseTopicID    protowire.Number = 14
+	responsePartitions protowire.Number = 15
+	recordValue        protowire.Number = 1
+	recordOffset       protowire.Number = 2
+	recordKey          protowire.Number = 5
+	recordHeaders      protowire.Number = 6
+	recordTimestamp    protowire.Number = 7
+	recordAppended     protowire.Number = 2046
+	headerName         protowire.Number = 1
+	headerValue        protowire.Number = 2
 )
 
 // offsetAfter returns where a stream continues after an encoded ConsumeResponse.

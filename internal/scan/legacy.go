@@ -9,6 +9,8 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
+// Before format 5, nodes stream only single partitions, so the client has to merge them.
+
 // mergeMemory is what all partitions of a merge read ahead. Each may exceed its share by one record of up to 1 MiB.
 const mergeMemory = 64 << 20
 

@@ -1,0 +1,70 @@
+package scan
+
+import (
+	"context"
+	"io"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/protobuf/proto"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+)
+
+// scripted returns a source that sends the responses, and then ends with err.
+func scripted(err error, responses ...*logv1.ConsumeResponse) WholeSource {
+	return func(_ context.Context, _ *logv1.TopicConsumeRequest, each func([]byte) error) error {
+		for _, res := range responses {
+			encoded, err := proto.Marshal(res)
+			if err != nil {
+				return err
+			}
+			if each(encoded) != nil {
+				return context.Canceled
+			}
+		}
+		return err
+	}
+}
+
+func TestAWholeNeverTakesAPartForAll(t *testing.T) {
+	start := &logv1.ConsumeResponse{Bookmark: "A0", TopicId: 7, Partitions: 3}
+	first := &logv1.ConsumeResponse{Bookmark: "A1", Partition: new(uint32(2)), Record: &logv1.Record{}}
+	end := &logv1.ConsumeResponse{Bookmark: "A2", IsEnd: true}
+	old := apierr.Partitioned{Topic: "t", Partitions: 3}
+	revived := apierr.Partitioned{Topic: "t", Partitions: 3, Why: "a key may be deleted"}
+	replaced := apierr.TopicNotFound{Topic: "t", Why: "the topic with several partitions was deleted"}
+	type outcome struct {
+		err                       error
+		records                   int
+		bookmark                  string
+		isFinished, isUnsupported bool
+	}
+	for name, test := range map[string]struct {
+		source WholeSource
+		limit  uint64
+		want   outcome
+	}{
+		"a full page at the end":        {scripted(nil, start, first, end), 1, outcome{records: 1, bookmark: "A2", isFinished: true}},
+		"a full page before a record":   {scripted(nil, start, first, first), 1, outcome{records: 1, bookmark: "A1"}},
+		"a full page before a refusal":  {scripted(revived, start, first), 1, outcome{records: 1, bookmark: "A1"}},
+		"a stream without its end":      {scripted(nil, start, first), 0, outcome{err: io.ErrUnexpectedEOF, records: 1, bookmark: "A1"}},
+		"a cluster before format 5":     {scripted(old), 0, outcome{err: old, isUnsupported: true}},
+		"a refusal after records":       {scripted(old, start, first), 0, outcome{err: old, records: 1, bookmark: "A1"}},
+		"a refusal with a cause":        {scripted(revived), 0, outcome{err: revived}},
+		"a server that ignores a range": {scripted(nil, &logv1.ConsumeResponse{Record: &logv1.Record{}}), 0, outcome{err: replaced}},
+	} {
+		whole := Whole{Topic: "t", Source: test.source}
+		var got outcome
+		got.err = whole.Read(t.Context(), Page{Records: test.limit}, func(partition uint32, _ []byte) error {
+			require.EqualValues(t, 2, partition, name)
+			got.records++
+			return nil
+		})
+		got.bookmark = whole.Bookmark
+		got.isFinished = whole.IsFinished
+		got.isUnsupported = whole.IsUnsupported(got.err)
+		require.Equal(t, test.want, got, name)
+	}
+}
