@@ -20,6 +20,12 @@ const (
 	keepaliveInterval = 15 * time.Second // keeps intermediate HTTP proxies from closing an idle tail
 )
 
+// partitionRecord is the data of an event in a topic with several partitions.
+type partitionRecord struct {
+	partition uint32
+	record    *logv1.Record
+}
+
 // eventWriter writes server-sent events. The first write responds with 200.
 type eventWriter struct {
 	form valueForm
@@ -138,8 +144,11 @@ func (e *eventWriter) write(head string, data any) error {
 }
 
 func (e *eventWriter) writeData(data any) error {
-	if r, ok := data.(*logv1.Record); ok {
-		return e.form.writeRecord(e.w, r)
+	switch data := data.(type) {
+	case *logv1.Record:
+		return e.form.writeRecord(e.w, data)
+	case partitionRecord:
+		return e.form.inPartition(&data.partition).writeRecord(e.w, data.record)
 	}
 	return writeJSON(e.w, data)
 }

@@ -63,6 +63,8 @@ func TestHTTPAPI(t *testing.T) {
 		"lists":                     testListSelection,
 		"the book's API":            testBookAPI,
 		"errors":                    testErrors,
+		"lists of all partitions":   testListsOfAllPartitions,
+		"tails of all partitions":   testTailsOfAllPartitions,
 		"tails resume":              testTailsResume,
 		"tails outlive their topic": testTailsOutliveTheirTopic,
 		"cursors":                   testCursors,

@@ -30,11 +30,11 @@ func (h recordHandler) list(ctx context.Context, x *exchange) error {
 		return err
 	}
 	if x.params.Has("page") {
-		return h.listPartitions(ctx, x, sel)
+		return h.listNextOfAll(ctx, x, sel)
 	}
 	err = h.listOne(ctx, x, sel)
-	if _, isPartitioned := scan.AsPartitioned(err); isPartitioned && !sel.HasOffsets() {
-		return h.listPartitions(ctx, x, sel)
+	if refusal, ok := scan.AsPartitioned(err); ok && !sel.HasOffsets() {
+		return h.listFirstOfAll(ctx, x, sel, refusal)
 	}
 	return err
 }

@@ -65,6 +65,13 @@ func (t topicSource) Stream(ctx context.Context, s scan.Span, each func(response
 	return cmp.Or(stopped, err)
 }
 
+// readWhole is the scan.WholeSource of a list.
+func (t topicSource) readWhole(ctx context.Context, req *logv1.TopicConsumeRequest, each func(response []byte) error) error {
+	req.Topic = t.x.topic
+	req.WithTimes = true
+	return t.readExisting(ctx, req, func(response, _ []byte) error { return each(response) })
+}
+
 // locate returns the span from the start of q to the end of the topic.
 func (t topicSource) locate(ctx context.Context, q scan.Query) (scan.Span, error) {
 	s, err := scan.Open(ctx, t, q)

@@ -25,6 +25,10 @@ const (
 	maxPause = time.Second
 )
 
+// idInterval is how many records a filter may drop before the tail sends an id. It bounds what a client that reconnects
+// makes the proxy read again.
+const idInterval = 1000
+
 // earliestID is the event id that resumes at the earliest record of whichever topic has the name.
 const earliestID = "-1"
 
@@ -43,12 +47,17 @@ func (t *liveTail) resume(id string) error {
 	sel := &t.sel
 	t.fromEventID = true
 	if id == earliestID {
-		sel.restart()
+		t.restart()
 		return nil
 	}
 	text, clean, _ := strings.Cut(id, "~")
 	text, t.cluster, _ = strings.Cut(text, ".")
 	offset, topic, hasTopic := strings.Cut(text, "@")
+	if topicID, err := strconv.ParseUint(topic, 10, 64); err == nil && scan.IsBookmark(offset) {
+		sel.TopicID = topicID
+		t.coverAllPartitions(offset)
+		return nil
+	}
 	last, err := strconv.ParseInt(offset, 10, 64)
 	if err == nil && hasTopic {
 		sel.TopicID, err = strconv.ParseUint(topic, 10, 64)
@@ -64,10 +73,11 @@ func (t *liveTail) resume(id string) error {
 	return nil
 }
 
-// restart makes sel begin at the earliest record, for a client that has read nothing.
-func (sel *selection) restart() {
-	sel.From = syntax.Start{}
-	sel.Clean = nil
+// restart makes the tail begin at the earliest record, for a client that has read nothing.
+func (t *liveTail) restart() {
+	t.sel.From = syntax.Start{}
+	t.sel.Clean = nil
+	t.whole = nil
 }
 
 // isTail returns whether the client asks for server-sent events. A client generated from the OpenAPI description
@@ -81,8 +91,9 @@ type liveTail struct {
 	x           *exchange
 	source      topicSource
 	out         *eventWriter
-	sel         selection // the records that remain to be sent
-	cluster     string    // the cluster that the offsets of sel belong to; "": any
+	sel         selection   // the records that remain to be sent
+	whole       *scan.Whole // nil: the tail reads one partition. Otherwise it has the progress, in place of sel
+	cluster     string      // the cluster that the offsets of sel belong to; "": any
 	matcher     *scan.Matcher
 	began       time.Time
 	pinned      bool // the query names a topic's id, so the tail ends with that topic
@@ -126,7 +137,7 @@ func (t *liveTail) run(ctx context.Context) error {
 	for {
 		err := t.deliver(ctx)
 		switch {
-		case err == nil:
+		case err == nil, errors.Is(err, scan.ErrStop):
 			return nil
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
@@ -140,16 +151,36 @@ func (t *liveTail) run(ctx context.Context) error {
 	}
 }
 
-// deliver sends the records of one stream.
+// deliver sends the records of one stream, and changes to a stream of all partitions if the topic has several.
 func (t *liveTail) deliver(ctx context.Context) error {
-	s, err := t.source.locate(ctx, t.sel.Query)
-	if served := t.x.backend.servedCluster(); served != "" {
-		former := t.cluster
-		t.cluster = served
-		// A restored cluster keeps the ids of topics, and may have other records at their offsets.
-		if former != "" && former != served {
-			return apierr.TopicNotFound{Topic: t.x.topic, Why: "the last event is from another cluster"}
+	if t.whole == nil {
+		err := t.deliverOne(ctx)
+		// The offset of an event's id is from before the growth. That of a query could be meant for any partition.
+		needsPartition := t.sel.HasOffsets() && !t.fromEventID
+		if _, isPartitioned := scan.AsPartitioned(err); !isPartitioned || needsPartition {
+			return err
 		}
+		t.coverAllPartitions("")
+	}
+	return t.deliverWhole(ctx)
+}
+
+// checkCluster notes which cluster the proxy serves, and fails if the last event is from another.
+func (t *liveTail) checkCluster() error {
+	former := t.cluster
+	t.cluster = cmp.Or(t.x.backend.servedCluster(), former)
+	// A restored cluster keeps the ids of topics, and may have other records at their offsets.
+	if former != "" && former != t.cluster {
+		return apierr.TopicNotFound{Topic: t.x.topic, Why: "the last event is from another cluster"}
+	}
+	return nil
+}
+
+// deliverOne sends the records of one stream of one partition.
+func (t *liveTail) deliverOne(ctx context.Context) error {
+	s, err := t.source.locate(ctx, t.sel.Query)
+	if changed := t.checkCluster(); changed != nil {
+		return changed
 	}
 	if err == nil && t.sel.From == (syntax.Start{FromEnd: true}) && t.out.isOpen() {
 		// The client was already listening before any node reported the topic's next offset. It expects the records
@@ -176,9 +207,14 @@ func (t *liveTail) deliver(ctx context.Context) error {
 func (t *liveTail) sendRecords(ctx context.Context) error {
 	for {
 		req := &logv1.TopicConsumeRequest{Topic: t.x.topic, TopicId: t.sel.TopicID, Offset: t.sel.From.Offset, CleanOffset: t.sel.Clean, WithTimes: true}
+		// Otherwise a stream from offset 0 would go on to other partitions after a growth, and their offsets would enter the ids.
+		req.WithHoles = true
 		err := t.source.follow(ctx, req, t.out.flush, func(response, ownFields []byte) error {
 			// Without one it is 0, since the topic may get keys later.
 			t.sel.Clean = cmp.Or(scan.Span{Clean: t.sel.Clean}.After(ownFields).Clean, new(uint64))
+			if !scan.HasRecord(response) {
+				return nil
+			}
 			return t.sendRecord(ctx, response)
 		})
 		info, _ := apierr.From(err)
@@ -197,7 +233,6 @@ func (t *liveTail) sendRecords(ctx context.Context) error {
 // sendRecord sends the next record if it matches the filter. It returns scan.ErrStop after the last one.
 func (t *liveTail) sendRecord(ctx context.Context, response []byte) error {
 	if !t.matcher.Match(response) {
-		const idInterval = 1000 // bounds what a client that reconnects makes the proxy read again
 		before := t.sel.From.Offset
 		rest := scan.Span{Next: math.MaxUint64}.After(response)
 		t.sel.From.Offset = rest.First
@@ -227,16 +262,17 @@ func (t *liveTail) prepareRetry(err error) error {
 	switch reason := apierr.Reason(p.Reason); {
 	case isOutside && outside.Offset < outside.Lowest && t.fromEventID:
 		// Retention has overtaken the tail. After a refusal, a browser would never connect again.
-		t.sel.restart()
+		t.restart()
 		return t.out.send(eventReset, "", p)
 	case reason == apierr.ReasonTombstonesMissed:
 		// A client that continued would keep keys that are deleted.
-		t.sel.restart()
+		t.restart()
 		return t.out.send(eventReset, earliestID, p)
 	case reason == apierr.ReasonTopicNotFound && !t.pinned:
+		t.whole = nil // the next topic with this name may have one partition
 		// The old offset would skip the first records of the next topic with this name.
 		if t.sel.TopicID != 0 {
-			t.sel.restart()
+			t.restart()
 			t.sel.TopicID = 0
 			return t.out.send(eventReset, earliestID, p)
 		}

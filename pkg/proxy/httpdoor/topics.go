@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/internal/rpc/apiconf"
+	"github.com/logd-io/logd/internal/scan"
 	"github.com/logd-io/logd/internal/syntax"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -77,12 +78,33 @@ func (topicHandler) list(ctx context.Context, x *exchange) error {
 	}{convertAll(resp.GetTopics(), topicToJSON), resp.GetMore()})
 }
 
-func (topicHandler) get(ctx context.Context, x *exchange) error {
-	var resp logv1.TopicOffsetsResponse
-	if err := x.backend.call(ctx, logv1.Topics_GetOffsets_FullMethodName, &logv1.TopicOffsetsRequest{Topic: x.topic}, &resp); err != nil {
+func (h topicHandler) get(ctx context.Context, x *exchange) error {
+	resp, err := topicSource{x}.Offsets(ctx, nil)
+	if refusal, ok := scan.AsPartitioned(err); ok {
+		return h.getSums(ctx, x, refusal.Topic)
+	}
+	if err != nil {
 		return err
 	}
 	return x.respond(http.StatusOK, offsetsJSON{x.topic, resp.GetTopicId(), record.Offset(resp.GetLowest()), record.Offset(resp.GetNext())})
+}
+
+// getSums describes a topic with several partitions by the sums of their offsets, as the list of topics does.
+func (topicHandler) getSums(ctx context.Context, x *exchange, name string) error {
+	// A name sorts before all others that begin with it.
+	req := &logv1.ListTopicsRequest{Prefix: name, Limit: 1}
+	var resp logv1.ListTopicsResponse
+	if err := x.backend.call(ctx, logv1.Topics_ListTopics_FullMethodName, req, &resp); err != nil {
+		return err
+	}
+	if len(resp.GetTopics()) == 0 || resp.GetTopics()[0].GetName() != name {
+		return apierr.TopicNotFound{Topic: name}
+	}
+	topic := topicToJSON(resp.GetTopics()[0])
+	return x.respond(http.StatusOK, struct {
+		offsetsJSON
+		Partitions uint32 `json:"partitions,omitempty"`
+	}{topic.offsetsJSON, topic.Partitions})
 }
 
 func (h topicHandler) create(ctx context.Context, x *exchange) error {
