@@ -38,8 +38,8 @@ With -cursor, it begins at that cursor's offset, and commits the records that it
 so the next run resumes after them. Delivery is at-least-once. A record in a pipe is committed
 when the reader takes it; if the reader exits early, a warning gives the offsets at risk.
 
-The command reads all partitions. In a topic with keys, it keeps each key's order between them,
-except with -follow or -exclusive. -from, -until and -order apply to each partition.
+The command reads all partitions, and keeps each key's order between them. With -cursor, that
+needs a topic with keys, and excludes -exclusive. -from -5 counts in each partition.
 An offset needs one partition, like -topic orders:1. -offsets prints partition:offset.
 
 -template takes a Go template with these fields, and the functions json, base64 and hex:

@@ -48,7 +48,7 @@ func TestPartitionsInCommands(t *testing.T) {
 		}
 		require.Contains(t, s.exitsWith(1, "topic trim -before 1 grown").stderr, "like grown:0")
 		s.ok("topic trim -before 1 grown:0")
-		for _, path := range []string{"", "/records/1", "/history/k", "/queues/q/jobs/0", "/locate?at=latest"} {
+		for _, path := range []string{"/records/1", "/history/k", "/queues/q/jobs/0", "/locate?at=latest"} {
 			require.Contains(t, callTopicRoute(t, c, http.MethodGet, "grown"+path), "PARTITIONED", path)
 			require.NotContains(t, callTopicRoute(t, c, http.MethodGet, "grown:0"+path), `"reason"`, path)
 		}

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/logd-io/logd/internal/rpc/batched"
+	"github.com/logd-io/logd/internal/scan"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/record"
 )
@@ -37,12 +38,21 @@ const noEnd = math.MaxUint64
 type reading struct {
 	next, end uint64
 	clean     *uint64 // the lowest clean offset so far; nil before the first response
+	// isOfFirstPartition means that next is known to count in partition 0, as all offsets do until a topic grows.
+	isOfFirstPartition bool
+}
+
+// canCoverAllPartitions reports whether the read may go on in a topic with several partitions. An offset of unknown origin may
+// be that of any partition, and would skip or repeat records.
+func (r *reading) canCoverAllPartitions() bool {
+	return r.end == noEnd && (r.next == 0 || r.isOfFirstPartition)
 }
 
 func (r *reading) isFinished() bool { return r.next >= r.end && r.end != noEnd }
 
 // deliver moves past the records or the hole of a response, and calls fn with each record of the range.
 func (r *reading) deliver(ctx context.Context, res *logv1.ConsumeResponse, fn func(*logv1.Record) error) error {
+	r.isOfFirstPartition = true // a server responds only while the name means one partition
 	records := res.GetRecords()
 	switch {
 	case len(records) > 0:
@@ -123,14 +133,20 @@ func (t *Topic) consume(ctx context.Context, r *reading, onHeader func(position 
 }
 
 func (t *Topic) consumeStream(ctx context.Context, from uint64, clean *uint64) (logv1.Log_ConsumeStreamClient, error) {
+	return t.openStream(ctx, &logv1.TopicConsumeRequest{TopicId: t.id, Offset: from, CleanOffset: clean, WithHoles: true, WithBatches: true})
+}
+
+// openStream completes a request without a cursor, and sends it to the topic's service.
+func (t *Topic) openStream(ctx context.Context, req *logv1.TopicConsumeRequest) (logv1.Log_ConsumeStreamClient, error) {
 	if !t.named {
 		return t.client.log.ConsumeStream(ctx, &logv1.ConsumeRequest{
-			Offset: from, CleanOffset: clean, WithHoles: true, WithTimes: t.withTimes, WithBatches: true,
+			Offset: req.GetOffset(), CleanOffset: req.CleanOffset, WithHoles: req.GetWithHoles(), WithTimes: t.withTimes,
+			WithBatches: req.GetWithBatches(), AllPartitions: req.GetAllPartitions(),
 		}, batched.Codec())
 	}
-	return t.client.topics.ConsumeStream(ctx, &logv1.TopicConsumeRequest{
-		Topic: t.name, TopicId: t.id, Offset: from, CleanOffset: clean, WithHoles: true, WithTimes: t.withTimes, WithBatches: true,
-	}, batched.Codec())
+	req.Topic = t.name
+	req.WithTimes = t.withTimes
+	return t.client.topics.ConsumeStream(ctx, req, batched.Codec())
 }
 
 // ConsumeRange is Consume for the offsets [from, to). It returns after the last of them.
@@ -150,5 +166,7 @@ func (c *Client) FollowRange(ctx context.Context, from, to uint64, fn func(*logv
 
 // FollowRange is [Client.FollowRange] for the topic.
 func (t *Topic) FollowRange(ctx context.Context, from, to uint64, fn func(*logv1.Record) error) error {
-	return t.follow(ctx, &reading{next: from, end: to}, fn)
+	return t.follow(ctx, &reading{next: from, end: to}, fn, func(ctx context.Context, q scan.Query) error {
+		return followWhole(ctx, t.whole(q, true), func(_ scan.Step, rec *logv1.Record) error { return fn(rec) })
+	})
 }

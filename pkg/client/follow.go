@@ -6,11 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"strings"
 
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/logd-io/logd/internal/scan"
+	"github.com/logd-io/logd/internal/syntax"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/record"
@@ -46,6 +49,9 @@ func (c *Client) Follow(ctx context.Context, from uint64, fn func(*logv1.Record)
 
 // Follow is [Client.Follow] for the topic. It ends with TOPIC_NOT_FOUND when the topic is deleted,
 // also if a new topic has taken the name while the server was away.
+//
+// From offset 0, Follow reads all partitions, in each key's order. It also goes on when the topic grows. Any other offset
+// of a topic that already has several partitions gets PARTITIONED; to resume there, use [Topic.FollowFrom].
 func (t *Topic) Follow(ctx context.Context, from uint64, fn func(*logv1.Record) error) error {
 	return t.FollowRange(ctx, from, noEnd, fn)
 }
@@ -55,16 +61,34 @@ type Bookmark struct {
 	TopicID     uint64
 	Next        uint64 // the offset at which to resume
 	CleanOffset uint64 // how far the topic was compacted when the reader began
+	// Partitions is the opaque progress in a topic with several partitions. If it is set, it replaces Next and CleanOffset.
+	Partitions string
 }
+
+// noOffset is the Next of a Bookmark with Partitions. A program that stores only Next then fails, instead of skipping records.
+const noOffset = math.MaxInt64
 
 // FollowFrom is like Follow, for a program that keeps a copy of the topic's state. fn also gets the Bookmark to store
 // with the record's effect. FollowFrom fails with TOPIC_NOT_FOUND if the bookmark's topic is gone, and with
 // TOMBSTONES_MISSED if deletions after it have expired. Then discard the copy, and begin with the zero Bookmark.
 func (t *Topic) FollowFrom(ctx context.Context, from Bookmark, fn func(*logv1.Record, Bookmark) error) error {
-	r := &reading{next: from.Next, end: noEnd, clean: &from.CleanOffset}
+	followAll := func(ctx context.Context, q scan.Query) error {
+		whole := t.whole(q, false)
+		whole.Bookmark = from.Partitions
+		return followWhole(ctx, whole, func(step scan.Step, rec *logv1.Record) error {
+			return fn(rec, Bookmark{TopicID: whole.Query.TopicID, Next: noOffset, Partitions: step.Bookmark})
+		})
+	}
 	id := cmp.Or(from.TopicID, t.id)
+	if from.Partitions != "" {
+		return followAll(ctx, scan.Query{TopicID: id})
+	}
+	r := &reading{next: from.Next, end: noEnd, clean: &from.CleanOffset, isOfFirstPartition: from.Next != noOffset}
 	if from.TopicID == 0 {
 		now, err := retry(ctx, canRetryCall, func(ctx context.Context) (*logv1.TopicOffsetsResponse, error) { return t.offsets(ctx, nil) })
+		if _, isPartitioned := scan.AsPartitioned(err); isPartitioned && r.canCoverAllPartitions() {
+			return followAll(ctx, r.rest(id))
+		}
 		if err != nil {
 			return err
 		}
@@ -74,10 +98,18 @@ func (t *Topic) FollowFrom(ctx context.Context, from Bookmark, fn func(*logv1.Re
 			r.clean = nil
 		}
 	}
-	return t.WithID(id).follow(ctx, r, func(rec *logv1.Record) error { return fn(rec, Bookmark{id, r.next, *r.clean}) })
+	return t.WithID(id).follow(ctx, r, func(rec *logv1.Record) error {
+		return fn(rec, Bookmark{TopicID: id, Next: r.next, CleanOffset: *r.clean})
+	}, followAll)
 }
 
-func (t *Topic) follow(ctx context.Context, r *reading, fn func(*logv1.Record) error) error {
+// rest returns the query that continues r in all partitions.
+func (r *reading) rest(topicID uint64) scan.Query {
+	return scan.Query{TopicID: topicID, From: syntax.Start{Offset: r.next, Exact: true}, Clean: r.clean}
+}
+
+// follow reads one partition. If the topic has or gets several, it leaves the rest to followAll.
+func (t *Topic) follow(ctx context.Context, r *reading, fn func(*logv1.Record) error, followAll func(context.Context, scan.Query) error) error {
 	readCtx := ctx // carries the position, which names the cluster, once that is known
 	pinCluster := func(position string) {
 		if position != "" {
@@ -91,6 +123,9 @@ func (t *Topic) follow(ctx context.Context, r *reading, fn func(*logv1.Record) e
 		// Without the id, a resumed stream could continue at the same offset of a new topic of that name.
 		pinned, err := t.Pin(ctx)
 		if err == nil {
+			if pinned != t { // Pin has asked a server, which would have refused several partitions
+				r.isOfFirstPartition = true
+			}
 			t = pinned
 			err = t.consume(readCtx, r, pinCluster, func(rec *logv1.Record) error {
 				backoff.Reset()
@@ -106,6 +141,8 @@ func (t *Topic) follow(ctx context.Context, r *reading, fn func(*logv1.Record) e
 			return fnErr
 		case errors.As(info.Err(), &invalid) && invalid.Field == record.MetadataPosition:
 			return fmt.Errorf("the followed log no longer exists: %s", invalid.Why)
+		case info.Reason == apierr.ReasonPartitioned && r.canCoverAllPartitions():
+			return followAll(readCtx, r.rest(t.id))
 		case !isTransient(err):
 			return err
 		}

@@ -67,9 +67,9 @@ type Range struct {
 //
 // Scan is no snapshot of a topic with keys: compaction may remove a record whose replacement lies beyond the range.
 //
-// Scan reads several partitions one after the other, in either order from partition 0 on. From and Until apply to each, and
-// fail with PARTITIONED if they are offsets. Limit applies to all together. If the topic has keys, Scan instead merges the
-// partitions by append time, and buffers up to 64 MiB plus about 1 MiB for each.
+// Scan reads all partitions, and keeps the order of each partition and of each key. BeforeEnd counts in each partition, and
+// an offset fails with PARTITIONED. Before format 5, Scan reads one partition after the other, or merges them by append time
+// if the topic has keys.
 func (t *Topic) Scan(ctx context.Context, r Range, fn func(*logv1.Record) error) error {
 	return t.ScanPartitions(ctx, r, func(_ *uint32, rec *logv1.Record) error { return fn(rec) })
 }
@@ -89,7 +89,7 @@ func (t *Topic) ScanPartitions(ctx context.Context, r Range, fn func(partition *
 		if res.GetRecord() == nil {
 			return errNoRecord
 		}
-		if partition != nil && !t.withTimes { // only the merge has asked for these
+		if partition != nil && !t.withTimes { // the sources of partitions always ask for these
 			res.Record.AppendTime = 0
 			res.Record.Due = 0
 			res.Record.Priority = 0
@@ -108,11 +108,25 @@ func (t *Topic) ScanPartitions(ctx context.Context, r Range, fn func(partition *
 	if !isPartitioned || fnErr != nil || q.HasOffsets() {
 		return err
 	}
-	walk := scan.Walk{Topic: refusal.Topic, Query: q, SourceOf: t.sourceOf}
-	if s != nil { // the topic has grown during the scan
-		walk.At.Rest = new(s.Rest())
+	each := func(partition uint32, response []byte) error { return deliver(&partition, response) }
+	if s != nil {
+		// The topic has grown during the scan, so the other partitions have only records from after the end of the range.
+		s.SetSource(t.sourceOf(record.PartitionName(refusal.Topic, 0)))
+		return s.Read(ctx, page, func(response []byte) error { return each(0, response) })
 	}
-	return walk.ReadAll(ctx, page.Records, func(partition uint32, response []byte) error { return deliver(&partition, response) })
+	walk := scan.Walk{Topic: refusal.Topic, Query: q, SourceOf: t.sourceOf}
+	get := func(ctx context.Context, req *logv1.GetKeyRequest) error {
+		return t.client.conn.Invoke(ctx, logv1.Keys_Get_FullMethodName, req, new(logv1.GetKeyResponse))
+	}
+	if walk.SkipToKey(ctx, refusal.Partitions, get) {
+		return walk.Read(ctx, page, each)
+	}
+	whole := t.whole(q, true)
+	err = whole.Read(ctx, page, each)
+	if whole.IsUnsupported(err) {
+		return walk.ReadAll(ctx, page.Records, each)
+	}
+	return err
 }
 
 // sourceOf returns the source for one of t's partitions, or for their bare name.
@@ -162,6 +176,11 @@ func (s scanSource) Stream(ctx context.Context, span scan.Span, each func([]byte
 	if err != nil {
 		return err
 	}
+	return eachEncoded(ctx, stream, each)
+}
+
+// eachEncoded passes a stream's responses to each, with one record in each.
+func eachEncoded(ctx context.Context, stream logv1.Log_ConsumeStreamClient, each func([]byte) error) error {
 	var encoded emptypb.Empty // it has no fields, so it keeps the whole response as unknown bytes
 	deliver := func(response []byte) error {
 		if err := contextStatus(ctx); err != nil {
@@ -171,7 +190,7 @@ func (s scanSource) Stream(ctx context.Context, span scan.Span, each func([]byte
 	}
 	for {
 		if err := stream.RecvMsg(&encoded); errors.Is(err, io.EOF) {
-			return io.ErrUnexpectedEOF // a consume stream never ends normally
+			return io.ErrUnexpectedEOF // each stops a stream before its normal end
 		} else if err != nil {
 			return err
 		}

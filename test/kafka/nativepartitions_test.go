@@ -59,7 +59,7 @@ func TestGrowingEndsANativeStreamThroughAProxy(t *testing.T) {
 	topic := c.log.Topic("orders")
 	_, err := topic.Produce(ctx, &logv1.Record{})
 	require.NoError(t, err)
-	err = topic.Follow(ctx, 0, func(*logv1.Record) error {
+	err = topic.Consume(ctx, 0, func(*logv1.Record) error {
 		_, err := topic.Set(ctx, client.TopicSettings{Partitions: new(uint32(2))})
 		return err
 	})

@@ -25,7 +25,7 @@ type Options struct {
 	Follow       bool   // wait for new records at the end of the topic
 	Limit        uint64 // the most records to show; 0: no limit
 	Linearizable bool   // read only the record at the offset From
-	// Connect opens the connections for following several partitions. Without it, that fails with PARTITIONED.
+	// Connect opens the connections for following several partitions before format 5. Without it, that fails with PARTITIONED.
 	Connect *cli.Connect
 	Warnf   func(format string, args ...any) // needed with Connect
 }

@@ -10,11 +10,9 @@ import (
 
 	"github.com/logd-io/logd/internal/scan"
 	"github.com/logd-io/logd/internal/syntax"
-	"github.com/logd-io/logd/internal/wait"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"
-	"github.com/logd-io/logd/pkg/record"
 )
 
 // follower shows the records of one or several partitions as they arrive.
@@ -34,12 +32,14 @@ type tail struct{ topicID, next uint64 }
 func follow(ctx context.Context, topic *client.Topic, o Options, show func(*uint32, *logv1.Record) error) error {
 	f := &follower{Options: o, show: show, matcher: o.Filter.Matcher()}
 	at, err := beginTail(ctx, topic, o.From)
-	if err == nil {
+	_, isPartitioned := scan.AsPartitioned(err)
+	switch {
+	case err == nil && o.Until != nil:
 		err = f.read(ctx, topic, nil, at)
-	}
-	needsOffsets := o.Until != nil || o.From.Exact && at == nil
-	if refusal, ok := scan.AsPartitioned(err); ok && !needsOffsets && o.Connect != nil {
-		err = f.readPartitions(ctx, topic, refusal, at)
+	case err == nil:
+		err = f.readAll(ctx, topic.WithID(at.topicID), client.AtOffset(at.next), at)
+	case isPartitioned && o.Until == nil && !o.From.Exact:
+		err = f.readAll(ctx, topic, bound(o.From), nil)
 	}
 	if errors.Is(err, errEnd) {
 		return nil
@@ -66,6 +66,23 @@ func beginTail(ctx context.Context, topic *client.Topic, start syntax.Start) (*t
 	return &tail{topic.ID(), from}, nil
 }
 
+// readAll follows a topic with all the partitions that it has or gets. If it has one so far, at is the progress there.
+func (f *follower) readAll(ctx context.Context, topic *client.Topic, from client.Bound, at *tail) error {
+	isWhole := false
+	err := topic.FollowPartitions(ctx, from, func(partition *uint32, r *logv1.Record) error {
+		if partition != nil {
+			isWhole = true
+		} else if at != nil {
+			at.next = r.GetOffset() + 1
+		}
+		return f.pass(partition, r)
+	})
+	if refusal, ok := scan.AsPartitioned(err); ok && refusal.Why == "" && !isWhole && f.Connect != nil {
+		return f.readPartitions(ctx, topic, refusal, at)
+	}
+	return err
+}
+
 // read follows one partition, and advances at.
 func (f *follower) read(ctx context.Context, topic *client.Topic, partition *uint32, at *tail) error {
 	until := uint64(math.MaxUint64)
@@ -74,13 +91,18 @@ func (f *follower) read(ctx context.Context, topic *client.Topic, partition *uin
 	}
 	return topic.WithID(at.topicID).FollowRange(ctx, at.next, until, func(r *logv1.Record) error {
 		at.next = r.GetOffset() + 1
-		f.mu.Lock()
-		defer f.mu.Unlock()
-		if f.ended == nil {
-			f.ended = f.deliver(partition, r)
-		}
-		return f.ended
+		return f.pass(partition, r)
 	})
+}
+
+// pass is deliver for any goroutine. After its first error it shows nothing more.
+func (f *follower) pass(partition *uint32, r *logv1.Record) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.ended == nil {
+		f.ended = f.deliver(partition, r)
+	}
+	return f.ended
 }
 
 // deliver shows r if it matches, and returns errEnd after the last record. The caller holds mu.
@@ -95,41 +117,6 @@ func (f *follower) deliver(partition *uint32, r *logv1.Record) error {
 		return err
 	}
 	return errEnd
-}
-
-// readPartitions follows all partitions. If the topic has grown under the reader, first is its progress in partition 0.
-func (f *follower) readPartitions(ctx context.Context, bare *client.Topic, all apierr.Partitioned, first *tail) error {
-	warnOfKeyOrder(ctx, f.Connect, all.Topic, f.Warnf)
-	conns := pool[*client.Client]{dial: f.Connect.DialWithCallTimeout}
-	defer conns.close()
-	return scan.FollowPartitions(ctx, all.Partitions, countProbe(bare), func(ctx context.Context, partition uint32) error {
-		conn, err := conns.get(partition)
-		if err != nil {
-			return err
-		}
-		topic := conn.Topic(record.PartitionName(all.Topic, int(partition))).WithTimes()
-		if partition == 0 && first != nil {
-			return f.read(ctx, topic, &partition, first)
-		}
-		start := f.From
-		if first != nil || partition >= all.Partitions {
-			start = syntax.Start{} // all records of a new partition came after the reader's start
-		}
-		for {
-			at, err := beginTail(ctx, topic, start)
-			switch {
-			case err == nil:
-				return f.read(ctx, topic, &partition, at)
-			case scan.IsMissingLetterRow(all.Topic, partition, err):
-				start = syntax.Start{}
-			case !mayPass(err):
-				return err
-			}
-			if err := wait.Sleep(ctx, scan.GrowthInterval); err != nil {
-				return err
-			}
-		}
-	})
 }
 
 // mayPass reports whether a read has failed only because its server is busy or restarting.

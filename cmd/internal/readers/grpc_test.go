@@ -102,6 +102,22 @@ func readScan(c *client.Client, q *query) (cell, error) {
 	return q.ofRange(all)
 }
 
+// readFollow follows the whole topic, as logd consume -follow does.
+func readFollow(c *client.Client, q *query) (cell, error) {
+	var all results
+	err := c.Topic(q.topicName).FollowPartitions(q.ctx, client.Bound{}, func(partition *uint32, r *logv1.Record) error {
+		all = append(all, result{partition, r})
+		if q.isLast(result{partition, r}) {
+			return errEnough
+		}
+		return nil
+	})
+	if !errors.Is(err, errEnough) {
+		return "", err
+	}
+	return q.ofRange(all)
+}
+
 func searchTime(c *client.Client, q *query) (cell, error) {
 	offset, err := c.Topic(q.topicName).OffsetAt(q.ctx, q.appended)
 	if err != nil {

@@ -114,8 +114,12 @@ func searchKey(r *round, q *query) (cell, error) {
 	return q.ofSelection(all)
 }
 
-func readTail(r *round, q *query) (cell, error) {
-	resp, err := testutil.Open(q.ctx, testutil.OneShot(), r.recordsURL(q, fmt.Sprint("?from=", subjectOffset)), "Accept", "text/event-stream")
+func tailFrom(from string) func(*round, *query) (cell, error) {
+	return func(r *round, q *query) (cell, error) { return readTail(r, q, from) }
+}
+
+func readTail(r *round, q *query, from string) (cell, error) {
+	resp, err := testutil.Open(q.ctx, testutil.OneShot(), r.recordsURL(q, "?from="+from), "Accept", "text/event-stream")
 	if err != nil {
 		return "", err
 	}

@@ -27,11 +27,13 @@ var readers = []reader{
 	{"stream with holes", throughProxy(readHoles)},
 	{"stream at each node", atEachNode(readHoles)},
 	{"scan", throughProxy(readScan)},
+	{"follow", throughProxy(readFollow)},
 
 	{"HTTP offset", readHTTPOffset},
 	{"list", listWith("order=oldest")},
 	{"list, newest first", listWith("order=newest")},
-	{"tail", readTail},
+	{"tail", tailFrom(fmt.Sprint(subjectOffset))},
+	{"tail from earliest", tailFrom("earliest")},
 	{"Fetch", readFetch},
 
 	{"search by time", throughProxy(searchTime)},
