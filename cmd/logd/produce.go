@@ -41,6 +41,9 @@ partitions, each record goes to the partition of its key, or without a key to an
   csv        a table with a header, separated by commas, semicolons, tabs or |; each row
              becomes a JSON object of strings
 
+A line of -input json stays in its "partition", so a copy has each record where the original has
+it. If -topic lacks that partition, the command warns, and the record goes to that of its key.
+
 The command prints how many records were acknowledged. After a failure, the first 'acked'
 records are in the log, and some of the later ones may be; -skip resumes after them.
 
@@ -71,6 +74,7 @@ produce -topic orders -expected-offset 42 paid shipped`,
 			window := fs.Int("window", client.DefaultWindow, fmt.Sprintf("largest `number` of records in flight. Default: %d", client.DefaultWindow))
 			topic := topicFlag(fs, "`topic` to append to"+defaultTopicUsage)
 			expected := fs.Uint64("expected-offset", 0, "append only if the first record gets this `offset`; needs -topic. Default: any")
+			keepsPartitions := fs.Bool("keep-partitions", true, "with -input json: append each record to the partition that its line names.\nfalse: to the partition of its key. Default: true")
 			var due dueFlags
 			due.bind(fs)
 			input := bindProduceInput(fs, env)
@@ -113,6 +117,13 @@ produce -topic orders -expected-offset 42 paid shipped`,
 				target := produce.Target{Topic: *topic, Due: due.Due, Timeout: connect.Timeout}
 				if cli.IsSet(fs, "expected-offset") {
 					target.Expected = expected
+				}
+				if *keepsPartitions {
+					in = in.KeepingPartitions(ctx, c, target, warnf(env))
+				} else {
+					in = in.WithoutPartitions()
+				}
+				if target.Expected != nil {
 					at, err := produce.Batch(ctx, c, target, in)
 					return errors.Join(writeProduceResult(env.Stdout, *format, at, 0), err)
 				}

@@ -36,7 +36,7 @@ func (f Fields) Line(document []byte) (Line, error) {
 	timestamp, timeErr := parseField(object, f.Time, parseTimeValue)
 	id, idErr := parseField(object, f.ID, parseID)
 	due, dueErr := parseField(object, f.Due, parseDueValue)
-	line := Line{&logv1.Record{Value: value, Key: key, Timestamp: timestamp}, due, id}
+	line := Line{Record: &logv1.Record{Value: value, Key: key, Timestamp: timestamp}, Due: due, ID: id}
 	if err := cmp.Or(keyErr, timeErr, idErr, dueErr, f.CheckHasID(line)); err != nil {
 		return Line{}, err
 	}

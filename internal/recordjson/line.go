@@ -22,6 +22,8 @@ type Line struct {
 	Record *logv1.Record
 	Due    Due
 	ID     string // the record's own request id, if any
+
+	Partition *uint32 // the partition from which the record was read; nil: the line names none
 }
 
 // Parse is ParseLine for a record in a part of an atomic batch.
@@ -55,7 +57,7 @@ func parseLine(line []byte, checkItems func([]byte) error) (Line, error) {
 		Value   json.RawMessage `json:"value"`
 		JSON    json.RawMessage `json:"json"`
 
-		Partition  uint32          `json:"partition"` // ignored, like the offset
+		Partition  *uint32         `json:"partition"`
 		Tombstone  bool            `json:"tombstone"`
 		NullValue  bool            `json:"null_value"`
 		EmptyKey   bool            `json:"empty_key"`
@@ -111,7 +113,7 @@ func parseLine(line []byte, checkItems func([]byte) error) (Line, error) {
 	if err != nil {
 		return Line{}, fmt.Errorf("id: %w", err)
 	}
-	return Line{r, due, id}, nil
+	return Line{Record: r, Due: due, ID: id, Partition: in.Partition}, nil
 }
 
 // parseBytes returns the bytes of a string, {"text":…}, {"base64":…} or null.

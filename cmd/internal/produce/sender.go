@@ -65,7 +65,7 @@ func (s *sender) adapt(lines []recordjson.Line, err error) bool {
 
 // nextCall returns the first lines, as many as one call takes.
 func (s *sender) nextCall(lines []recordjson.Line) []recordjson.Line {
-	n := countAlike(lines)
+	n := len(s.target.arrange(lines[:countAlike(lines)]).slots)
 	if !s.isAddRefused {
 		n = max(n, min(len(lines), record.MaxParts))
 	}
@@ -90,23 +90,24 @@ func countAlike(lines []recordjson.Line) int {
 	return len(lines)
 }
 
-// call appends lines with one call, which is atomic unless they have ids.
+// call appends lines with one call, which is atomic unless they have ids. They must fit, as those of nextCall do.
 func (s *sender) call(ctx context.Context, lines []recordjson.Line) (client.Acked, error) {
 	ctx, cancel := context.WithTimeout(ctx, s.target.Timeout)
 	defer cancel()
 	if countAlike(lines) < len(lines) {
 		return s.add(ctx, lines)
 	}
-	part := &logv1.TopicRecords{Topic: s.target.Topic, ExpectedOffset: s.target.Expected}
-	for _, line := range lines {
-		part.Records = append(part.Records, line.Record)
-	}
+	batch := s.target.arrange(lines)
 	n := uint64(len(lines))
-	locations, err := s.client.ProduceWith(ctx, client.ProduceOptions{Due: dueOf(lines[0].Due)}, part)
+	locations, err := s.client.ProduceWith(ctx, client.ProduceOptions{Due: dueOf(lines[0].Due)}, batch.parts...)
 	if err != nil {
 		return client.Acked{Sent: n}, err
 	}
-	return sum(client.Acked{Sent: n}, acknowledged(locations[0]...)), nil
+	ofLines := make([]client.Location, n)
+	for i, at := range batch.slots {
+		ofLines[i] = locate(lines[i], locations[at.part][at.record])
+	}
+	return sum(client.Acked{Sent: n}, acknowledged(ofLines...)), nil
 }
 
 func dueOf(due recordjson.Due) *client.Due {
@@ -133,19 +134,19 @@ func acknowledged(locations ...client.Location) client.Acked {
 func (s *sender) add(ctx context.Context, lines []recordjson.Line) (client.Acked, error) {
 	jobs := make([]*logv1.NewJob, len(lines))
 	for i, line := range lines {
-		jobs[i] = line.Job(s.target.Topic)
+		jobs[i] = line.Job(s.target.topicOf(line))
 	}
 	jobs[0].ExpectedOffset = s.target.Expected
 	added, err := s.client.AddJobs(ctx, "", "", jobs...)
 	at := client.Acked{Sent: uint64(len(lines))}
-	for _, job := range added {
+	for i, job := range added {
 		if job.Err != nil {
 			break
 		}
 		if job.Duplicate {
 			s.duplicates.Add(1)
 		}
-		at = sum(at, acknowledged(client.Location{Partition: job.Partition, Offset: job.Offset}))
+		at = sum(at, acknowledged(locate(lines[i], client.Location{Partition: job.Partition, Offset: job.Offset})))
 	}
 	return at, err
 }

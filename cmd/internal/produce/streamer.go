@@ -6,7 +6,6 @@ import (
 	"sync"
 
 	"github.com/logd-io/logd/internal/recordjson"
-	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
 )
 
@@ -24,11 +23,11 @@ func (s stream) Send(ctx context.Context, line recordjson.Line) error {
 	return s.Producer.Send(ctx, line.Record)
 }
 
-// Streamer appends lines in order. A stream carries only plain records, so at the first job a Streamer changes to a Batcher.
-// Before a tombstone it closes its producer, and opens another for the next record.
+// Streamer appends lines in order. A stream carries only plain records to one name, so at the first job or record with a
+// partition a Streamer changes to a Batcher. Before a tombstone it closes its producer, and opens another for the next record.
 type Streamer struct {
 	open      func(forJobs bool) (producer, error)
-	deleteKey func(tombstone *logv1.Record) ([]client.Location, error)
+	deleteKey func(tombstone recordjson.Line) ([]client.Location, error)
 	sender    sender
 	takesJobs bool // current is a Batcher
 
@@ -51,14 +50,15 @@ func NewStreamer(ctx context.Context, c *client.Client, topic *client.Topic, t T
 		}
 		return NewBatcher(ctx, window, s.sender.appendAll), nil
 	}
-	s.deleteKey = func(tombstone *logv1.Record) ([]client.Location, error) {
+	s.deleteKey = func(tombstone recordjson.Line) ([]client.Location, error) {
 		if t.Topic == "" || t.Due.IsSet {
 			return nil, errTombstone
 		}
 		ctx, cancel := context.WithTimeout(ctx, t.Timeout)
 		defer cancel()
-		part := topic.Key(string(tombstone.GetKey())).DeletePart()
-		part.Timestamp = tombstone.GetTimestamp()
+		// A tombstone with a partition goes only there. The input has its copies for the other partitions.
+		part := c.Topic(t.topicOf(tombstone)).Key(string(tombstone.Record.GetKey())).DeletePart()
+		part.Timestamp = tombstone.Record.GetTimestamp()
 		return c.AppendKeysWith(ctx, "", "", part)
 	}
 	return s, s.reopen(ctx, t.Due.IsSet)
@@ -70,11 +70,11 @@ func (s *Streamer) Send(ctx context.Context, line recordjson.Line) error {
 	// A tombstone with an id or headers travels as a job. If the flags forbid it, deleteKey says so.
 	isForbidden := line.Due.IsSet || s.sender.target.Topic == ""
 	if line.Record.GetTombstone() && (!line.NeedsAdd() || isForbidden) {
-		return s.sendTombstone(ctx, line.Record)
+		return s.sendTombstone(ctx, line)
 	}
-	isJob := line.Due.IsSet || line.NeedsAdd()
-	if s.current == nil || isJob && !s.takesJobs {
-		if err := s.reopen(ctx, isJob); err != nil {
+	needsBatcher := line.Due.IsSet || line.NeedsAdd() || line.Partition != nil
+	if s.current == nil || needsBatcher && !s.takesJobs {
+		if err := s.reopen(ctx, needsBatcher); err != nil {
 			return err
 		}
 	}
@@ -84,7 +84,7 @@ func (s *Streamer) Send(ctx context.Context, line recordjson.Line) error {
 // Duplicates returns how many of the acknowledged lines had a known id, and were not appended again.
 func (s *Streamer) Duplicates() uint64 { return s.sender.duplicates.Load() }
 
-func (s *Streamer) sendTombstone(ctx context.Context, tombstone *logv1.Record) error {
+func (s *Streamer) sendTombstone(ctx context.Context, tombstone recordjson.Line) error {
 	// The tombstone is a separate call. If it overtook a record in flight, that record would revive the key.
 	if err := s.Close(ctx); err != nil {
 		return err
@@ -92,7 +92,7 @@ func (s *Streamer) sendTombstone(ctx context.Context, tombstone *logv1.Record) e
 	locations, err := s.deleteKey(tombstone)
 	one := client.Acked{Sent: 1}
 	if err == nil {
-		one = sum(one, acknowledged(locations...))
+		one = sum(one, acknowledged(locate(tombstone, locations[0])))
 	}
 	return s.set(nil, sum(s.before, one), err)
 }
