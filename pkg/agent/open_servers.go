@@ -70,6 +70,7 @@ func (a *Agent) openServer() (err error) {
 		Addresses:            a.book.Address,
 		ReadIndex:            a.leader.ReadPoint,
 		Autopilot:            func() *nodev1.Autopilot { return autopilotState(a.autopilot.State()) },
+		DiskFree:             a.replica.DiskFree,
 		Probe:                a.peers.Probe,
 		DialTunnel:           a.peers.DialTunnel,
 		RaftConn:             a.replica.Accept,

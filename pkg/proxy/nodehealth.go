@@ -25,9 +25,15 @@ func healthOfNodes(peers []*nodev1.Peer, known []NodeStatus, maxLag uint64) []ht
 		if state == stateOK && isBehind {
 			state = "too far behind"
 		}
-		nodes = append(nodes, httpdoor.NodeHealth{
+		health := httpdoor.NodeHealth{
 			Name: upstream.Name(peer.GetId()), OK: state == stateOK, State: state, Leader: n.Leader, Voter: peer.GetVoter(),
-		})
+		}
+		if n.Watched { // the last figures of a silent node would pass for current ones
+			health.Version = n.Version
+			health.DiskFree = n.DiskFree
+			health.Lag = n.Lag
+		}
+		nodes = append(nodes, health)
 	}
 	slices.SortStableFunc(nodes, func(a, b httpdoor.NodeHealth) int { return strings.Compare(a.Name, b.Name) })
 	return nodes

@@ -15,10 +15,10 @@ func TestHealthListsThePeers(t *testing.T) {
 		{Id: "hung.1"}, {Id: "slow.1"}, {Id: "unwatched.1"}, {Id: "unwatched-dead.1"},
 	}
 	known := []NodeStatus{
-		{ID: "leader.1", Connection: "READY", Watched: true, Ready: true, Leader: true},
+		{ID: "leader.1", Connection: "READY", Watched: true, Ready: true, Leader: true, Version: "v1", DiskFree: new(uint64(7))},
 		{ID: "dead.1", Connection: "TRANSIENT_FAILURE"},
 		{ID: "removed.1", Connection: "TRANSIENT_FAILURE"},
-		{ID: "hung.1", Connection: "READY", Ready: true},
+		{ID: "hung.1", Connection: "READY", Ready: true, Version: "v1", Lag: new(uint64(3))},
 		{ID: "slow.1", Connection: "READY", Watched: true, Ready: true, Lag: new(uint64(101))},
 		{ID: "unwatched.1", Connection: "READY", BeyondWatchLimit: true},
 		{ID: "unwatched-dead.1", Connection: "CONNECTING", BeyondWatchLimit: true},
@@ -26,9 +26,9 @@ func TestHealthListsThePeers(t *testing.T) {
 	require.Equal(t, []httpdoor.NodeHealth{
 		{Name: "dead", State: "does not respond", Voter: true},
 		{Name: "hung", State: "not heard from"},
-		{Name: "leader", OK: true, State: "ok", Leader: true, Voter: true},
+		{Name: "leader", OK: true, State: "ok", Leader: true, Voter: true, Version: "v1", DiskFree: new(uint64(7))},
 		{Name: "never-seen", State: "does not respond", Voter: true},
-		{Name: "slow", State: "too far behind"},
+		{Name: "slow", State: "too far behind", Lag: new(uint64(101))},
 		{Name: "unwatched", OK: true, State: "ok"},
 		{Name: "unwatched-dead", State: "does not respond"},
 	}, healthOfNodes(peers, known, 100))

@@ -66,6 +66,10 @@ type NodeStatus struct {
 	Problem  string           `json:"problem,omitempty"` // why it gets no request at all
 	Failure  string           `json:"failure,omitempty"` // why it is ejected
 
+	// Version and DiskFree are from the node's last view. Older nodes report neither.
+	Version  string  `json:"version,omitempty"`
+	DiskFree *uint64 `json:"disk_free_bytes,omitempty"`
+
 	// Slow is set while the proxy avoids the follower because it is much slower than another. It names what shows that:
 	// "probes", "reads" or "lag". SlowEvidence has the measurement, as a sentence.
 	Slow         string `json:"slow,omitempty"`
@@ -162,7 +166,7 @@ func (p *Proxy) Status() Status {
 			ID: n.ID, Address: n.Addr, Zone: n.Zone, Connection: n.Connection, Leader: n.Leader, Readable: n.Readable,
 			Watched: n.Watched, Ready: n.Ready, Draining: n.Draining, DiskLow: n.DiskLow, Ejected: n.Ejected, CutOff: n.CutOff,
 			InFlight: n.InFlight(), Problem: n.Problem, Failure: n.Failure, BeyondWatchLimit: n.BeyondWatchLimit,
-			Slow: n.SlowReason, SlowEvidence: n.SlowEvidence,
+			Slow: n.SlowReason, SlowEvidence: n.SlowEvidence, Version: n.Version, DiskFree: n.DiskFree,
 			Calls: r.calls, Errors: r.errors, P50: secondsOrNil(r.p50), P99: secondsOrNil(r.p99),
 			CertificateEnds: p.peers.expiry(upstream.Name(n.ID)),
 		}

@@ -61,3 +61,9 @@ func (r *Replica) packReport() packer.Report {
 
 // IsDiskLow is Stats().DiskLow, but cheap.
 func (r *Replica) IsDiskLow() bool { return r.reserve.IsLow() }
+
+// DiskFree returns Stats.DiskFree. Unlike Stats, it never waits for the disk.
+func (r *Replica) DiskFree() uint64 {
+	free, _, _ := r.reserve.State()
+	return free
+}

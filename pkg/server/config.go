@@ -116,6 +116,8 @@ type Config struct {
 	// Autopilot returns this node's assessment of the servers while it leads, and nil otherwise.
 	// Nil: Stats omits it.
 	Autopilot func() *nodev1.Autopilot
+	// DiskFree returns the free bytes of the node's disk, without blocking. If it is nil, proxies do not learn them.
+	DiskFree func() uint64
 	// Probe probes another node. It returns nil if the node responds, ErrDiskLow if it responds but is low on disk
 	// space, and another error otherwise. Nil: no node is probed before a removal.
 	Probe func(ctx context.Context, id string) error

@@ -60,6 +60,7 @@ func routes(cfg *Config, streams *call.Supervisor, tracker *progress.Tracker, er
 		NodeID: cfg.NodeID, Version: cfg.Version, Zone: cfg.Zone, Process: cfg.Process,
 		Replica: rep, Log: cfg.Log, Catalog: catalog, Streams: streams, Authz: cfg.Authz, Draining: draining, OffsetsInterval: cfg.OffsetsInterval,
 		Address: cfg.address, Clock: cfg.Clock, Hold: cfg.Hold, Retention: cfg.Retention, Autopilot: cfg.Autopilot, BucketWaits: reads.BucketWaits,
+		DiskFree: cfg.DiskFree,
 	}
 	members := &cluster.Members{
 		NodeID: cfg.NodeID, Replica: rep, Promises: cfg.Promises, Streams: streams, Address: cfg.address, Probe: cfg.Probe, Logger: cfg.Logger,

@@ -76,6 +76,9 @@ type NodeStatus struct {
 	SlowReason       string // how it is slow, if it is avoided for that: "probes", "reads" or "lag"
 	SlowEvidence     string // the measurement behind SlowReason, as a sentence
 
+	Version  string  // from the last view; empty: unknown
+	DiskFree *uint64 // in bytes, from the last view; nil: unknown
+
 	node *upstream.Node
 }
 
@@ -147,6 +150,8 @@ func (l *loop) describe(ms []*member, spec *route.Spec, now time.Time) *Status {
 			n.Draining = m.view.Draining
 			n.Position = m.position()
 			n.DiskLow = m.view.DiskLow
+			n.Version = m.view.Version
+			n.DiskFree = m.view.DiskFreeBytes
 		}
 		st.Nodes = append(st.Nodes, n)
 	}

@@ -18,6 +18,11 @@ type NodeHealth struct {
 	State  string `json:"state"` // "ok", or its worst fault in a few words
 	Leader bool   `json:"leader"`
 	Voter  bool   `json:"voter"`
+
+	// These are absent while the proxy does not hear from the node. Older nodes report only the lag.
+	Version  string  `json:"version,omitempty"`
+	DiskFree *uint64 `json:"disk_free_bytes,omitempty"`
+	Lag      *uint64 `json:"lag_records,omitempty"`
 }
 
 // health asks no node, so it responds at once while other requests wait for a leader.

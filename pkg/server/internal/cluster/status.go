@@ -48,6 +48,7 @@ type Status struct {
 	Retention       func() *nodev1.Retention
 	Autopilot       func() *nodev1.Autopilot
 	BucketWaits     func() uint64 // see ClusterView.bucket_waits
+	DiskFree        func() uint64
 
 	lastPeers atomic.Pointer[[]*nodev1.Peer] // the last result of peers
 
@@ -231,14 +232,18 @@ func (s *Status) areOffsetsPositions() bool {
 func (s *Status) clusterView(positions bool, denial string) *nodev1.ClusterView {
 	v := s.view()
 	lowest, next := s.wireBounds(positions)
-	return &nodev1.ClusterView{
+	view := &nodev1.ClusterView{
 		ClusterId: v.ClusterID, Term: v.Term, LeaderId: v.LeaderID, Peers: s.peers(v),
 		Visible: next, Lowest: lowest, OffsetsArePositions: s.areOffsetsPositions(),
 		NodeId: s.NodeID, Ready: v.Ready, Draining: v.Draining, Zone: s.Zone, Denial: denial, DiskLow: s.Replica.IsDiskLow(),
 		// A released proxy believes any one node, and would send parts to an older leader that has no topics.
 		Topics: s.Catalog.IsEnabled(), Format: uint32(s.Catalog.Format()),
-		BucketWaits: new(s.BucketWaits()),
+		BucketWaits: new(s.BucketWaits()), Version: s.Version,
 	}
+	if s.DiskFree != nil {
+		view.DiskFreeBytes = new(s.DiskFree())
+	}
+	return view
 }
 
 // peers returns the peers of v with their addresses. The heartbeats of all watching proxies share the result, so the
