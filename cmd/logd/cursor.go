@@ -23,16 +23,22 @@ func cursorListCommand() cli.Command {
 		Long: `Lists the cursors of the topics on which you have a permission. -address is a proxy or any node.
 
 NEXT is the offset of the first record that is not committed. LAG counts those records, and
-OLDEST is the age of the first. OWNED says whether an exclusive stream reads. Each partition has
-a row; 'logd cursor describe' shows the total.`,
+OLDEST is the age of the first. OWNED says whether an exclusive stream reads. A cursor has one
+row, with the sums of its PARTITIONS. Each of those has its own NEXT, which -partitions shows.`,
 		Examples: `cursor list
+cursor list -topic orders -partitions
 cursor list -topic orders -format json`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			connect := cli.ConnectFlags(fs, env, cli.Sidecar)
 			format := cli.FormatFlag(fs)
 			topic := topicFlag(fs, "list only the cursors of this `topic`")
+			showsEachPartition := eachPartitionFlag(fs, format)
 			return func(ctx context.Context, _ []string) error {
-				cursors, err := connect.Cursors(ctx, *topic)
+				list := connect.WholeCursors
+				if showsEachPartition() {
+					list = connect.Cursors
+				}
+				cursors, err := list(ctx, *topic)
 				if err != nil {
 					return err
 				}
@@ -188,7 +194,19 @@ func newCursorJSON(c *logv1.Cursor) cursorJSON {
 
 func writeCursors(w io.Writer, format cli.Format, cursors []*logv1.Cursor) error {
 	header := []string{"TOPIC", "CURSOR", "NEXT", "LAG", "OLDEST", "OWNED"}
+	showsCounts := hasSums(cursors)
+	if showsCounts {
+		header = append(header, "PARTITIONS")
+	}
 	return cli.WriteList(w, format, cursors, newCursorJSON, header, func(s cursorJSON) []any {
-		return []any{s.Topic, s.Name, s.Next, s.Lag, s.oldest(), s.Owned}
+		next := fmt.Sprint(s.Next)
+		if s.Partitions > 0 {
+			next = "" // a sum of offsets names no record
+		}
+		cells := []any{s.Topic, s.Name, next, s.Lag, s.oldest(), s.Owned}
+		if showsCounts {
+			cells = append(cells, max(s.Partitions, 1))
+		}
+		return cells
 	})
 }

@@ -99,7 +99,7 @@ func TestReadingAllPartitions(t *testing.T) {
 		require.Contains(t, s.ok("cursor rewind -topic t -to earliest c"), "lag is 5")
 		require.Contains(t, s.ok("cursor rewind -topic t -to latest c"), "lag is 0")
 		s.ok("cursor delete -topic t c")
-		require.NotContains(t, s.ok("cursor list -topic t"), "t:")
+		require.NotContains(t, s.ok("cursor list -topic t -partitions"), "t:")
 		require.Contains(t, s.exitsWith(2, "cursor rewind -topic t -to 0 shop/billing").stderr, "shop:2fbilling")
 	})
 	t.Run("a cursor over HTTP", func(t *testing.T) {

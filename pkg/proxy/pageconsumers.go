@@ -12,7 +12,7 @@ import (
 
 // consumersForPage returns the cursors and queues of all topics on which the proxy's own principal has a right.
 func (p *Proxy) consumersForPage(ctx context.Context) (all []adminpage.Consumer, _ error) {
-	req := new(logv1.ListConsumersRequest)
+	req := &logv1.ListConsumersRequest{SumPartitions: true}
 	for more := true; more; {
 		page, err := p.forward.Consumers.ListCursorsAs(ctx, p.principal(), req, new(string))
 		if err != nil {
@@ -21,13 +21,15 @@ func (p *Proxy) consumersForPage(ctx context.Context) (all []adminpage.Consumer,
 		more = page.GetMore()
 		for _, c := range page.GetCursors() {
 			if !adminpage.IsRedrive(c.GetTopic(), c.GetName()) {
-				all = append(all, adminpage.Consumer{Topic: c.GetTopic(), Name: c.GetName(), Lag: c.GetLag(), Age: time.Duration(c.GetLagMs()) * time.Millisecond})
+				all = append(all, adminpage.Consumer{
+					Topic: c.GetTopic(), Name: c.GetName(), Partitions: int(c.GetPartitions()), Lag: c.GetLag(), Age: time.Duration(c.GetLagMs()) * time.Millisecond,
+				})
 			}
 			req.AfterTopic = c.GetTopic()
 			req.AfterName = c.GetName()
 		}
 	}
-	req = new(logv1.ListConsumersRequest)
+	req = &logv1.ListConsumersRequest{SumPartitions: true}
 	for more := true; more; {
 		page, err := p.forward.Consumers.ListQueuesAs(ctx, p.principal(), req, new(string))
 		if err != nil {
@@ -36,7 +38,7 @@ func (p *Proxy) consumersForPage(ctx context.Context) (all []adminpage.Consumer,
 		more = page.GetMore()
 		for _, q := range page.GetQueues() {
 			all = append(all, adminpage.Consumer{
-				Topic: q.GetTopic(), Name: q.GetName(), Queue: true, Paused: q.GetSettings().GetPaused(),
+				Topic: q.GetTopic(), Name: q.GetName(), Partitions: int(q.GetPartitions()), Queue: true, Paused: q.GetSettings().GetPaused(),
 				Lag: q.GetLag(), Age: time.Duration(q.GetLagMs()) * time.Millisecond, Dead: q.GetDead(), Skipped: q.GetSkipped(),
 				FromLeader: true, InFlight: int(q.GetInFlight()), Waiting: int(q.GetWaiting()), Jobs: jobsForPage(q.GetJobs()),
 			})

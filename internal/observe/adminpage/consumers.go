@@ -21,6 +21,7 @@ const behindAfter = 15 * time.Minute
 // Consumer is what the page shows of a cursor or a queue.
 type Consumer struct {
 	Topic, Name   string
+	Partitions    int // if above 1, the figures are the sums of so many
 	Queue, Paused bool
 	Lag           uint64        // records
 	Age           time.Duration // the age of the oldest unfinished record
@@ -88,8 +89,12 @@ func (c *Consumer) row() Row {
 	if c.Queue && c.Skipped > 0 {
 		lost.Tone = Warn
 	}
+	topic := c.Topic
+	if c.Partitions > 1 {
+		topic += fmt.Sprintf(" (sum of %d partitions)", c.Partitions)
+	}
 	return Row{Key: key, Cells: []Cell{
-		{Text: c.Name}, {Text: c.Topic}, kind, {Text: strconv.FormatUint(c.Lag, 10)}, age,
+		{Text: c.Name}, {Text: topic}, kind, {Text: strconv.FormatUint(c.Lag, 10)}, age,
 		count(jobs.Ready, hasJobs), count(jobs.Scheduled, hasJobs), count(jobs.Delayed, hasJobs), count(jobs.Blocked, hasJobs),
 		count(uint64(c.InFlight), c.FromLeader), count(uint64(c.Waiting), c.FromLeader), count(jobs.Dead, hasJobs), count(c.Dead, true), lost,
 	}}
@@ -98,7 +103,7 @@ func (c *Consumer) row() Row {
 func consumersTable(r rows) Table {
 	return Table{
 		ID: "consumers", Caption: "Cursors and queues", Rows: r.rows, Empty: r.empty,
-		Note: fmt.Sprintf("These are the %d with the oldest unfinished records; logd cursor list and logd queue list show all. "+
+		Note: fmt.Sprintf("These are the %d with the oldest unfinished records; logd cursor list and logd queue list show all, and with -partitions each partition. "+
 			"Retention deleted the lost jobs before they were finished. Only the leader reports records in flight and waiting workers.", ConsumersShown),
 		Columns: []Column{
 			{Name: "Name"}, {Name: "Topic"}, {Name: "Kind"}, {Name: "Lag in records", Numeric: true}, {Name: "Lag in time", Numeric: true},

@@ -10,6 +10,7 @@ import (
 // listRequest returns the request for the consumer named in the path, or else for a page of the consumers of one or all topics.
 func listRequest(x *exchange) *logv1.ListConsumersRequest {
 	req := &logv1.ListConsumersRequest{Topic: x.topic, Name: x.name(), Contains: x.params.Get("contains"), Limit: valueOr(x.params.count("n"), 0)}
+	req.SumPartitions = valueOr(x.params.flag("sum_partitions"), false)
 	switch after := x.params.Get("after"); {
 	case after == "":
 	case x.topic != "" && !strings.Contains(after, "/"):

@@ -21,6 +21,13 @@ func (c *Catalog) Usage() Usage {
 	}
 }
 
+// CountWholeTopics returns the number of topics besides "default". Unlike Usage, it counts a topic's partitions as one.
+func (c *Catalog) CountWholeTopics() int {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	return max(len(c.slots)-c.laterSlots-1, 0)
+}
+
 // maxStateBytes returns the size at which the state is full. The limits are counts, so the result is the size at
 // which the current mix of kinds would reach a limit. That keeps alerts on the ratio of the two sizes correct.
 func maxStateBytes(s *machine.Summary) int {

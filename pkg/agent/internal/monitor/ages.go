@@ -42,12 +42,12 @@ func slowest(consumers []*surveyedConsumer) *surveyedConsumer {
 }
 
 // oldest returns the consumers with the oldest lag. Apart from queues with rows, only the topics with the oldest lag can have them.
-func (s *Surveyor) oldest(now time.Time) []*surveyedConsumer {
+func (s *Surveyor) oldest(among map[string][]*surveyedConsumer, now time.Time) []*surveyedConsumer {
 	byAge := func(a, b *surveyedConsumer) int { return thenByName(cmp.Compare(b.ageAt(now), a.ageAt(now)), a, b) }
 	estimated := newRanking(maxExactAges, byAge)
 	topics := newRanking(maxOldest, byAge)
 	oldest := newRanking(maxOldest, byAge)
-	for _, consumers := range s.topics {
+	for _, consumers := range among {
 		if c := slowest(consumers); c != nil && c.needsAge() {
 			estimated.add(c)
 		} else if c != nil {
@@ -65,7 +65,7 @@ func (s *Surveyor) oldest(now time.Time) []*surveyedConsumer {
 		topics.add(c)
 	}
 	for _, last := range topics.best {
-		for _, c := range firstOf(filter(s.topics[last.Topic], (*surveyedConsumer).agesByOffset), maxOldest) {
+		for _, c := range firstOf(filter(among[last.Topic], (*surveyedConsumer).agesByOffset), maxOldest) {
 			s.measureAge(c, now)
 			oldest.add(c)
 		}

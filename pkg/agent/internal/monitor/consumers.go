@@ -72,6 +72,7 @@ type survey struct {
 	maxLag          uint64 // the highest lag in records
 	lost            uint64 // the skipped records of the queues
 	oldest, named   []*surveyedConsumer
+	shown           []*wholeConsumer // on the admin page
 	groups          groupSurvey
 }
 
@@ -106,13 +107,14 @@ func (s *Surveyor) measure(ctx context.Context, now time.Time) *survey {
 			}
 		}
 	}
-	oldest := s.oldest(now)
+	oldest := s.oldest(s.topics, now)
 	late := filter(oldest, func(c *surveyedConsumer) bool { return c.ageAt(now) >= minNamedAge })
 	v.oldest = s.copyWithAges(oldest, now)
 	v.named = s.copyWithAges(firstOf(union(late, failing.best, losing.best, first.best), maxNamed), now)
 	for _, c := range slices.Concat(v.oldest, v.named) {
 		v.total.Age = max(v.total.Age, c.Age)
 	}
+	v.shown = s.wholeConsumers(v, now)
 	v.groups = s.surveyGroups(all)
 	return v
 }
@@ -127,15 +129,19 @@ func (s *Surveyor) measureQueue(c *surveyedConsumer) {
 }
 
 func (v *survey) add(f *consumerStats) {
-	t := &v.total
-	t.Records += f.Records
 	v.maxLag = max(v.maxLag, f.Records)
-	t.InFlight += f.InFlight
-	t.Waiting += f.Waiting
-	t.dead += f.dead
-	t.skipped += f.skipped
+	v.total.add(f)
+}
+
+// add adds the counts of f, and leaves the age.
+func (c *consumerStats) add(f *consumerStats) {
+	c.Records += f.Records
+	c.InFlight += f.InFlight
+	c.Waiting += f.Waiting
+	c.dead += f.dead
+	c.skipped += f.skipped
 	for state, n := range f.jobs {
-		t.jobs[state] += n
+		c.jobs[state] += n
 	}
 }
 

@@ -121,7 +121,7 @@ func (s *Surveyor) request() (patience time.Duration, done <-chan struct{}) {
 	return patience - time.Since(s.requestedAt), s.done.Next()
 }
 
-// ForPage returns the consumers whose age a recent survey has measured.
+// ForPage returns the consumers whose age a recent survey has measured, each with the sums of its partitions.
 func (s *Surveyor) ForPage(context.Context) (shown []adminpage.Consumer, _ error) {
 	view := s.View()
 	if !view.Ready {
@@ -131,10 +131,11 @@ func (s *Surveyor) ForPage(context.Context) (shown []adminpage.Consumer, _ error
 	if v == nil || age > staleSurveyAge {
 		return nil, errors.New("the survey of the consumers is still running")
 	}
-	for _, c := range union(v.oldest, v.named) {
+	for _, c := range v.shown {
 		shown = append(shown, adminpage.Consumer{
-			Topic: s.Catalog.ShownName(c.Topic), Name: c.Name, Queue: c.Queue, Paused: c.Paused, Lag: c.Records, Age: c.Age, Dead: c.dead, Skipped: c.skipped,
-			FromLeader: view.IsLeader, InFlight: c.InFlight, Waiting: c.IdleWorkers(),
+			Topic: c.Topic, Name: c.Name, Partitions: c.partitions, Queue: c.Queue, Paused: c.isPaused,
+			Lag: c.Records, Age: c.Age, Dead: c.dead, Skipped: c.skipped,
+			FromLeader: view.IsLeader, InFlight: c.InFlight, Waiting: c.Waiting,
 			Jobs: &adminpage.Jobs{Ready: c.jobs[jobs.Ready], Scheduled: c.jobs[jobs.Scheduled], Delayed: c.jobs[jobs.Delayed], Blocked: c.jobs[jobs.Blocked], Dead: c.jobs[jobs.Dead]},
 		})
 	}

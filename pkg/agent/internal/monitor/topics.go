@@ -133,7 +133,7 @@ type TopicSummary struct {
 // Summary sums up the topics.
 func (m *TopicMeter) Summary() TopicSummary {
 	topics := m.Replica.Topics()
-	s := TopicSummary{Enabled: topics.IsEnabled(), Count: topics.Usage().Topics}
+	s := TopicSummary{Enabled: topics.IsEnabled(), Count: topics.CountWholeTopics()}
 	s.Warnings = slices.AppendSeq([]string{}, maps.Values(m.currentWarnings()))
 	slices.Sort(s.Warnings)
 	if t, ok := topics.Holder(); ok {

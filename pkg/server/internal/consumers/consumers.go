@@ -104,9 +104,13 @@ func (s *Service) stateOf(c *machine.Consumer, shownTopic string, now time.Time)
 }
 
 // sumOf returns the state of a consumer in several partitions. The errors are those of stateOf.
-func (s *Service) sumOf(all []*machine.Consumer, topic string) (sum consumerState, failure error) {
+func (s *Service) sumOf(all []*machine.Consumer, topic string) (consumerState, error) {
+	return s.sumAt(all, topic, s.Clock())
+}
+
+// sumAt is sumOf with the ages at a given time.
+func (s *Service) sumAt(all []*machine.Consumer, topic string, now time.Time) (sum consumerState, failure error) {
 	sum = consumerState{Consumer: all[0], shownTopic: topic}
-	now := s.Clock()
 	for _, c := range all {
 		state, err := s.stateOf(c, topic, now)
 		if state.lag.Records == 0 { // retention may just have removed the record that gives the age
@@ -166,6 +170,9 @@ func (s *Service) listConsumers(ctx context.Context, req *logv1.ListConsumersReq
 	if name != "" && whole.isBare() && s.Catalog.Partitions(whole.Topic) > 1 {
 		// Clients describe a consumer by the first result, which must not be that of only one partition (KF10).
 		return false, s.listSum(req, queues, add)
+	}
+	if req.GetSumPartitions() && whole.isBare() {
+		return s.listWhole(ctx, req, queues, add)
 	}
 	shownName := s.Catalog.ShownName
 	if topic := req.GetTopic(); record.BaseTopic(topic) != topic {

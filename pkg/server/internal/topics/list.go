@@ -128,10 +128,30 @@ func (s *Service) sumRows(ctx context.Context, rows []catalog.Topic) (*logv1.Top
 		sum.StoredBytes += t.StoredBytes
 		sum.HeldBytes += t.HeldBytes
 		sum.PinnedJobs += t.PinnedJobs
-		sum.Cursors += t.Cursors
-		sum.Queues += t.Queues
 		sum.LastWrite = max(sum.LastWrite, t.LastWrite)
 		sum.Indexing = sum.Indexing || t.Indexing
 	}
+	if len(rows) > 1 {
+		sum.Cursors, sum.Queues = s.countConsumers(rows)
+	}
 	return sum, nil
+}
+
+// countConsumers counts each cursor and queue once, however many of the partitions have it.
+func (s *Service) countConsumers(partitions []catalog.Topic) (cursors, queues uint32) {
+	isCounted := map[record.Consumer]bool{}
+	for _, t := range partitions {
+		for _, c := range s.Catalog.ConsumersOf(t.Name) {
+			name := record.Consumer{Name: c.Name, Queue: c.Queue}
+			switch {
+			case isCounted[name]:
+			case c.Queue:
+				queues++
+			default:
+				cursors++
+			}
+			isCounted[name] = true
+		}
+	}
+	return cursors, queues
 }
