@@ -32,7 +32,7 @@ func TestListsHaveOneRowForEachConsumer(t *testing.T) {
 	require.Regexp(t, `"cursors": 3,\s+"queues": 1,`, s.ok("topic list -format json"))
 	require.Contains(t, callTopicRoute(t, c, http.MethodGet, "t/cursors?sum_partitions=true&after=b"), `[{"topic":"t","name":"c",`)
 
-	require.Equal(t, 3, c.Nodes()[0].Agent().Status().Topics.Count, "t, t.dead and t2")
+	require.Contains(t, (shell{t, nil}).ok("status -admin", c.Nodes()[0].Agent().AdminAddr()), " 3 besides default", "t, t.dead and t2")
 
 	var rows []string
 	for after, more := "", true; more; {

@@ -1,5 +1,7 @@
 // Calls the public HTTP API, and holds the user's token.
 
+import {isSum} from './names.js';
+
 const tokenName = 'token ' + location.pathname; // another prefix of this host may lead to another cluster
 
 // session has the last response of /v1/health. onchange runs when the token changes, onrefused after a 401.
@@ -86,6 +88,7 @@ export const call = async (...args) => JSON.parse((await request(...args)).text 
 export const get = (path, params, signal) => call('GET', path, params, {signal});
 
 // list returns a page of records, and their lines. If the range has more, rest has the parameters for them.
+// isInLogOrder tells that a page of several partitions has their records in the order of the log.
 export async function list(path, params, signal, budget) {
   const {text, headers} = await request('GET', path, params, {signal, budget});
   const lines = text.split('\n').filter(Boolean);
@@ -94,6 +97,8 @@ export async function list(path, params, signal, budget) {
     lines,
     records: lines.map((line) => JSON.parse(line)),
     rest: link && Object.fromEntries(new URLSearchParams(link[1])),
+    topicId: headers.get('Logd-Topic-Id'),
+    isInLogOrder: headers.get('Logd-Order') === 'log',
   };
 }
 
@@ -105,12 +110,19 @@ export async function describeTopic(name, signal) {
   throw new Problem(404, {message: `The topic ${name} does not exist.`});
 }
 
+// offsetsOf returns the offsets of a topic with one partition. Those of several are sums, which name no records.
+export async function offsetsOf(name, signal) {
+  const topic = await get(`topics/${name}`, {}, signal);
+  if (!isSum(topic)) return topic;
+  throw new Problem(409, {message: `The topic ${name} has several partitions.`, reason: 'PARTITIONED', metadata: {topic: name, partitions: topic.partitions}});
+}
+
 // offsetIn returns the offset that a person has typed, perhaps with separators, or null.
 export const offsetIn = (text) => /^#?\d[\d, _]*$/.test(text) ? Number(text.replace(/\D/g, '')) : null;
 
 // locate returns the topic's offsets, and the offset of a point: an offset, earliest, latest, an append time or an age.
 export async function locate(name, point) {
-  const topic = await get(`topics/${name}`);
+  const topic = await offsetsOf(name);
   const offset = offsetIn(point) ?? new Map([['earliest', topic.lowest_offset], ['latest', topic.next_offset]]).get(point) ??
     (await list(`topics/${name}/records`, {from: point, until: topic.next_offset, n: 1, preview: 1})).records[0]?.offset ?? topic.next_offset;
   return checkInside(topic, offset);

@@ -25,7 +25,8 @@ export const lagTiles = (path, consumer) => [
   ['Age of the oldest', ageOf(consumer)],
 ];
 
-const badgesOf = (c) => [c.paused && badge('paused', 'warn'), c.owned && badge('exclusive'), c.cron && badge('periodic'), c.rate_limit && badge('rate limit')]
+const badgesOf = (c) => [c.paused && badge('paused', 'warn'), c.owned && badge('exclusive'), c.cron && badge('periodic'), c.rate_limit && badge('rate limit'),
+  c.partitions && badge(count(c.partitions, 'partition'))]
   .filter(Boolean).map((each) => [' ', each]);
 
 const jobsIn = (state) => (queue) => {
@@ -36,7 +37,7 @@ const jobsIn = (state) => (queue) => {
 const kinds = {
   cursors: {
     title: 'Cursor', purpose: 'A cursor stores a reader’s progress. It appears when a reader first uses it.',
-    columns: [['Next offset', (c) => c.next_offset, 'number']],
+    columns: [['Next offset', (c) => c.partitions ? '–' : c.next_offset, 'number']],
   },
   queues: {
     title: 'Queue', purpose: 'A queue shares a topic among workers. It appears when a worker first uses it.',
@@ -44,12 +45,15 @@ const kinds = {
   },
 };
 
-// consumerList shows a page of the cursors or queues at view.path.
+// consumerList shows a page of the cursors or queues at view.path. Each has one row with its sums, unless the query asks for partitions.
 const consumerList = (kind, view) => live(view.signal, async () => {
-  const {topic, query: {q, after}} = view, {title, purpose, columns} = kinds[kind];
-  const {[kind]: rows, more} = await get(view.path, {contains: q, after, n: pageSize}, view.signal);
+  const {topic, query: {q, after, partitions}} = view, {title, purpose, columns} = kinds[kind];
+  const {[kind]: rows, more} = await get(view.path, {contains: q, after, n: pageSize, sum_partitions: !partitions}, view.signal);
   const keyOf = (row) => row.topic === topic ? row.name : `${row.topic}/${row.name}`;
   if (rows.length === 0) return [q || after ? state(`No ${kind} match`) : state(`No ${kind}`, purpose), pager(view, false)];
+  const otherView = partitions
+    ? link('Show sums', view.path, {q})
+    : rows.some((row) => row.partitions) && link('Show each partition', view.path, {q, partitions: 1});
   return [table(`${title}s`, rows, keyOf, [
     [title, (c) => [link(c.name, pathOf(kind, c)), badgesOf(c)], 'title'],
     rows.some((row) => row.topic !== topic) && ['Topic', (c) => link(c.topic, `topics/${c.topic}`), 'wrap'],
@@ -57,7 +61,7 @@ const consumerList = (kind, view) => live(view.signal, async () => {
     ['Trend', (c) => sparkline(observe(pathOf(kind, c), lagOf(c)))],
     ['Oldest', ageOf, 'number steady'],
     ...columns,
-  ]), pager(view, more && keyOf(rows.at(-1)))];
+  ]), otherView && h('p.note', otherView), pager(view, more && keyOf(rows.at(-1)))];
 });
 
 const listView = (kind, title) => (view) => [

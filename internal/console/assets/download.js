@@ -103,7 +103,7 @@ export function askToDownloadRecords(topic, filter, shown, signal) {
   askToDownload({
     name: topic.name, noun: 'record', command: 'logd consume', signal,
     text: `The file has whole records, oldest first, and at most ${size(maxBytes)}.`,
-    scopes: topic.next_offset === undefined ? [['all', `${all}, partition by partition`]] : [
+    scopes: topic.next_offset === undefined ? [['all', `${all} of all partitions`]] : [
       ['all', `${all} up to offset ${topic.next_offset - 1}`],
       ['page', `This page: ${count(shown.length, 'record')}`],
     ],

@@ -50,7 +50,7 @@ export function searchBox(view, label, attributes) {
   let timer;
   const search = (q) => {
     if (view.signal.aborted) return;
-    view.query = {q};
+    view.query = {...view.query, q, after: undefined};
     history.replaceState(null, '', href(view.path, view.query));
     refresh();
   };

@@ -3,13 +3,14 @@
 
 import {get} from './api.js';
 import {h} from './dom.js';
-import {count} from './format.js';
+import {count, number, size} from './format.js';
 import {live, state} from './live.js';
 import {facts, heading, table} from './parts.js';
 
 /**
  * @typedef {{ok: boolean, why: string}} Access
- * @typedef {{name: string, state: string, ok: boolean, leader?: boolean, voter?: boolean}} Member
+ * @typedef {{name: string, state: string, ok: boolean, leader?: boolean, voter?: boolean,
+ *   version?: string, disk_free_bytes?: number, lag_records?: number}} Member
  * @typedef {{write: Access, read: Access, nodes?: Member[]}} Health
  * @typedef {[tone: 'good' | 'warn' | 'bad', text: string]} Verdict
  */
@@ -54,6 +55,9 @@ const columns = [
   ['Node', (node) => h('b', node.name), 'title'],
   ['Role', roleOf],
   ['State', (node) => h('span', {class: node.ok ? 'good' : 'bad'}, node.state), 'wrap'],
+  ['Version', (node) => node.version ?? '–', 'wrap'],
+  ['Free space', ({disk_free_bytes: free}) => free === undefined ? '–' : size(free), 'number steady'],
+  ['Lag', ({lag_records: lag}) => lag === undefined ? '–' : number(lag), 'number steady'],
 ];
 
 /** @param {{signal: AbortSignal}} view */
@@ -65,6 +69,6 @@ export const nodesView = ({signal}) => [heading('Nodes'), live(signal, async () 
   return [
     facts([['Can write', access(write)], ['Can read', access(read)], nodes && ['Majority', majorityOf(nodes)]]),
     nodes ? table('Nodes', nodes, nameOf, columns) : state('No node has responded yet'),
-    h('p.note', 'This is what this proxy sees. A dead node stays in the list until it returns, or is removed from the cluster.'),
+    h('p.note', 'This is what this proxy sees. Lag counts records, and is a moment old. A dead node stays in the list until it returns, or is removed from the cluster.'),
   ];
 })];

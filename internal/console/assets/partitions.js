@@ -1,76 +1,103 @@
-// The records of all partitions of a topic. They share no offsets, so pages follow the API's links, and only lead forwards.
+// The records of all partitions of a topic, in the order of the log. They share no offsets, so pages follow the API's links.
 
-import {list} from './api.js';
+import {list, Problem} from './api.js';
 import {h} from './dom.js';
 import {askToDownloadRecords} from './download.js';
 import {number, parseKey} from './format.js';
+import {sampleNewest} from './legacy.js';
 import {live, state} from './live.js';
+import {rowKey} from './names.js';
 import {badge, button, go, href, link, linkButton, pageSize, pager} from './parts.js';
 import {preview, recordTable} from './record.js';
 
-const newestRead = 1000; // records of all partitions, among which the overview finds the newest
+export const followedRecords = 100;
 
-const newestFirst = (a, b) => Date.parse(b.append_time) - Date.parse(a.append_time) || a.partition - b.partition || b.offset - a.offset;
+const paramsOf = (filter) => ({...filter, key: parseKey(filter.key)});
 
-// PartitionScan reads one page. Without a search or an order, that is an overview of the newest records.
+const listRows = ({topic, signal}, params) => list(`topics/${topic}/records`, {...params, preview, with_times: true}, signal);
+
+// PartitionScan reads one page. With a filter that can take many requests.
 export class PartitionScan {
   records = [];
 
   constructor(view, partitions) {
     const {query, filter, isFiltered} = view;
-    Object.assign(this, {view, partitions, topic: {name: view.topic}, filter: {...filter, key: parseKey(filter.key)}});
-    this.isOverview = !isFiltered && !query.order && !query.time;
-    this.depth = Math.min(pageSize, Math.floor(newestRead / partitions));
-    this.wanted = this.isOverview ? 2 * newestRead : pageSize;
-    this.range = this.isOverview ? {from: -this.depth} : {order: query.order ?? 'newest', from: query.time, time_from: query.time, page: query.after};
+    Object.assign(this, {view, partitions, topic: {name: view.topic}, filter: paramsOf(filter)});
+    this.isNewest = !isFiltered && !query.order && !query.after;
+    this.range = {order: query.order ?? 'newest', from: query.time, time_from: query.time, page: query.after};
   }
 
   async step(signal) {
+    const {topic} = this.view;
     // The filter comes after the range, whose text cannot hold a binary key.
-    const params = {...this.range, ...this.filter, n: this.wanted - this.records.length, preview, with_times: true};
-    const {records, rest} = await list(`topics/${this.topic.name}/records`, params, signal);
-    this.records.push(...records);
-    this.range = rest;
-    this.isDone = !rest || this.records.length >= this.wanted;
+    const page = await listRows({topic, signal}, {...this.range, ...this.filter, n: pageSize - this.records.length});
+    const isSample = this.isNewest && !page.isInLogOrder;
+    this.records = isSample ? await sampleNewest(topic, this.partitions, signal) : [...this.records, ...page.records];
+    this.range = isSample ? null : page.rest;
+    this.isByPartition = !page.isInLogOrder && !isSample;
+    this.isDone = !this.range || this.records.length >= pageSize;
   }
 
   table() {
     const {topic, query, filter, isFiltered, isHistory} = this.view;
-    const records = query.order === 'oldest' ? this.records : this.records.toSorted(newestFirst).slice(0, pageSize);
-    if (records.length > 0) return recordTable(topic, records, {search: filter.text, ...isHistory && {hasKeys: false}});
-    if (this.isOverview) return this.isDone && state('The topic has no records', link('Produce one', `topics/${topic}/produce`));
+    if (this.records.length > 0) return recordTable(topic, this.records, {search: filter.text, ...isHistory && {hasKeys: false}});
+    if (this.isNewest) return this.isDone && state('The topic has no records', link('Produce one', `topics/${topic}/produce`));
     return this.isDone && state(isFiltered && !query.after ? 'No record matches' : 'No records here');
   }
 
   caption() {
-    const all = `all ${number(this.partitions)} partitions`;
-    if (this.isOverview) return `The newest records of ${all}${this.depth < pageSize ? `, at most ${this.depth} of each` : ''}.`;
-    const isWhole = !this.range && !this.view.query.after;
-    return `${number(this.records.length)} found${isWhole ? ` in ${all}.` : `. The pages go through ${all}, one after another.`}`;
+    const {query, isFiltered} = this.view, all = `all ${number(this.partitions)} partitions`;
+    const order = this.isByPartition ? 'one partition after another' : `${query.order === 'oldest' ? 'oldest' : 'newest'} first`;
+    return `${isFiltered ? `${number(this.records.length)} found in` : 'The records of'} ${all}, ${order}.`;
   }
 
   // page shows the scan. control is the button of one that is not done.
   page(control) {
-    const {path, filter, isFiltered, signal} = this.view;
+    const {path, filter, signal} = this.view;
     return [
       h('div.heading',
         h('div.row', linkButton('Oldest', href(path, {...filter, order: 'oldest'})), button('Newest', () => go(path, filter), {id: 'newest'})),
         h('div.row',
           button('Download…', () => askToDownloadRecords(this.topic, this.filter, this.records, signal), {disabled: this.records.length === 0}),
-          !isFiltered && linkButton('Follow live', href(path, {follow: 1}), 'follow'))),
+          linkButton('Follow live', href(path, {...filter, follow: 1}), 'follow'))),
       h('p.row.progress', control && h('progress', {'aria-label': 'Searched'}), control, h('span', {role: 'status'}, this.caption())),
       this.table(),
-      this.isDone && !this.isOverview && pager(this.view, this.range?.page ?? false),
+      this.isDone && pager(this.view, this.range?.page ?? false),
     ];
   }
 }
 
-// followPartitions shows the overview again and again.
-export const followPartitions = (view, partitions) => live(view.signal, async () => {
-  const scan = new PartitionScan({...view, query: {}}, partitions);
-  while (!scan.isDone) await scan.step(view.signal);
-  return [
-    h('div.heading', h('p', badge('live', 'good'), ' ', h('span.note', scan.caption())), linkButton('Stop following', href(view.path), 'follow')),
-    scan.table(),
-  ];
-});
+// followPartitions asks for the topic's newest record every second, and for more when that has changed.
+export function followPartitions(view, partitions) {
+  const {topic, path, filter, isFiltered, signal} = view;
+  let records = [], seen = {}, hasGap = false;
+
+  // search reads only what has arrived since the last time, since a search of all records may take long.
+  async function search() {
+    const got = await listRows(view, {...paramsOf(filter), order: 'newest', from: seen.time, n: followedRecords});
+    hasGap ||= Boolean(seen.time && got.rest) && got.records.length < followedRecords;
+    const again = new Set(got.records.map(rowKey));
+    return [...got.records, ...records.filter((record) => !again.has(rowKey(record)))].slice(0, followedRecords);
+  }
+
+  async function update() {
+    const {records: [newest], topicId, isInLogOrder} = await listRows(view, {order: 'newest', n: 1});
+    if (topicId !== seen.topicId) [records, seen, hasGap] = [[], {}, false];
+    const now = {topicId, key: newest && rowKey(newest), time: newest?.append_time};
+    if (!isInLogOrder && isFiltered) throw new Problem(409, {message: '', reason: 'PARTITIONED', metadata: {topic, partitions}});
+    if (!isInLogOrder) records = await sampleNewest(topic, partitions, signal);
+    else if (now.key !== seen.key) records = isFiltered ? await search() : (await listRows(view, {order: 'newest', n: followedRecords})).records;
+    seen = now;
+  }
+
+  return live(signal, async () => {
+    await update();
+    return [
+      h('div.heading',
+        h('p', badge('live', 'good'), ' ', h('span.note', `The newest ${isFiltered ? 'matches' : 'records'} of all partitions`)),
+        linkButton('Stop following', href(path, filter), 'follow')),
+      hasGap && h('p.state.warn', 'Some records arrived too fast to be searched. Stop following to search them.'),
+      records.length > 0 ? recordTable(topic, records, {search: filter.text}) : state(isFiltered ? 'Waiting for a match' : 'Waiting for the first record'),
+    ];
+  }, {ms: 1000});
+}

@@ -1,6 +1,6 @@
 // One queue, and the changes to all of it.
 
-import {call, get, locateJobs} from './api.js';
+import {call, get, locateJobs, offsetsOf} from './api.js';
 import {askToDelete, askToRewind, askToRewindAll, describeConsumer, lagTiles, partitionSwitch, scopeOf} from './consumers.js';
 import {h} from './dom.js';
 import {count, exactDuration, number} from './format.js';
@@ -48,14 +48,16 @@ export function queueView(view) {
   return [heading(name, [link('Queues', 'queues'), link(topic, `topics/${topic}`)]), h('div.stack.regions', live(signal, load), jobSearch(view), jobList(view))];
 }
 
-const paceOf = ({rate_limit: limit, rate_period_ms: period, cron, cron_zone: zone, next_tick: next, paused}) => Boolean(limit || cron) && facts([
-  limit && ['Rate limit', `${count(limit, 'job')} in ${exactDuration(period || 1000)}`],
-  cron && ['Schedule', [h('span.data', cron), ' ', h('span.note', zone || 'UTC')]],
+const paceOf = ({
+  rate_limit: limit, rate_period_ms: period, rate_burst: burst, cron, cron_zone: zone, skip_overlap: skipsOverlap, next_tick: next, paused,
+}) => Boolean(limit || cron) && facts([
+  limit && ['Rate limit', `${count(limit, 'job')} in ${exactDuration(period || 1000)}${burst ? `, in bursts of up to ${number(burst)}` : ''}`],
+  cron && ['Schedule', [h('span.data', cron), ' ', h('span.note', zone || 'UTC', skipsOverlap && ', without overlap')]],
   cron && ['Next job', next && !paused ? fullTime(next, zone || undefined) : `None${paused ? ' while the queue is paused' : ''}`],
 ]);
 
 async function locateQueue(topic, point) {
-  const [to, {lowest_offset: readable}] = await Promise.all([locateJobs(topic, point), get(`topics/${topic}`)]);
+  const [to, {lowest_offset: readable}] = await Promise.all([locateJobs(topic, point), offsetsOf(topic)]);
   return {...to, readable};
 }
 
@@ -78,7 +80,7 @@ function askToRedrive(view, queue) {
 
 // endsOf returns the name and the next offset of each partition that a purge must cover.
 async function endsOf({topic, name}, {partitions}) {
-  if (!partitions) return [await get(`topics/${topic}`)];
+  if (!partitions) return [await offsetsOf(topic)];
   const ends = [];
   let after;
   do {
@@ -118,8 +120,11 @@ function askForSettings(view, queue) {
       field('In order by key', 'by_key', {type: 'checkbox', checked: queue.by_key, hint: 'A job waits for earlier ones with its key.'}),
       field('Rate limit', 'rate_limit', {value: queue.rate_limit || '', hint: 'Jobs in each period. Empty: no limit.'}),
       field('Rate period', 'rate_period', {value: exactDuration(queue.rate_period_ms), hint: 'By default 1s.'}),
+      field('Burst', 'rate_burst', {value: queue.rate_burst || '', hint: 'Jobs that an idle queue saves up. By default those of 1s.'}),
+      field('Unique jobs', 'unique', {type: 'checkbox', checked: queue.unique, hint: 'A key is free again once its job has ended.'}),
       field('Schedule', 'cron', {value: queue.cron, hint: 'Like 30 2 * * * or @every 10s. Adds a job at those times.'}),
-      field('Time zone', 'cron_zone', {value: queue.cron_zone, hint: 'Of the schedule, like Europe/Berlin. By default UTC.'})),
+      field('Time zone', 'cron_zone', {value: queue.cron_zone, hint: 'Of the schedule, like Europe/Berlin. By default UTC.'}),
+      field('Skip overlap', 'skip_overlap', {type: 'checkbox', checked: queue.skip_overlap, hint: 'At most one tick waits behind a running one.'})),
     async send(values, changes) {
       // An empty text resets these two. withQuery would drop it, so the settings go in the body.
       for (const text of ['cron', 'cron_zone']) {

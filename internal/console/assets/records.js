@@ -3,19 +3,18 @@
 // The query has the filters, the order on the screen, and one of: from (read upwards), until (read downwards),
 // time (find that record, then use from), follow.
 
-import {get, list, offsetIn} from './api.js';
+import {list, offsetIn, offsetsOf} from './api.js';
 import {h, patch} from './dom.js';
 import {askToDownloadRecords} from './download.js';
 import {count, keyText, number, parseKey, visible} from './format.js';
 import {field, form, keyField, submit} from './forms.js';
 import {live, poll, problem, refreshMs, state, whileWaiting} from './live.js';
-import {followPartitions, PartitionScan} from './partitions.js';
+import {followedRecords, followPartitions, PartitionScan} from './partitions.js';
 import {badge, button, facts, go, heading, href, link, linkButton, pageSize, topicCrumbs} from './parts.js';
 import {preview, recordTable} from './record.js';
 import {topicHeading} from './topics.js';
 
 const requestsPerSearch = 16; // each scans up to 64 MiB
-const followedRecords = 100;
 
 export function recordsView(view) {
   const {path, query} = view, filter = {text: query.text, key: query.key, header: query.header};
@@ -52,11 +51,11 @@ export function historyView(view) {
   ] : state('This address names no key')];
 }
 
-// read shows one partition's records until the API says that the topic has several. Asking for the count would need a leader.
+// read shows one partition's records until the API says that the topic has several.
 function read(view) {
-  const {topic, query, isFiltered} = view, region = h('div.stack'), single = new AbortController();
-  const offsets = (signal) => get(`topics/${topic}`, {}, signal).catch((error) => {
-    const needsOne = query.from || query.until || query.follow && isFiltered;
+  const {topic, query} = view, region = h('div.stack'), single = new AbortController();
+  const offsets = (signal) => offsetsOf(topic, signal).catch((error) => {
+    const needsOne = query.from || query.until;
     if (error.reason === 'PARTITIONED' && !needsOne) {
       const partitions = Number(error.metadata.partitions);
       single.abort();

@@ -46,7 +46,7 @@ function offsetsOf(t) {
 function openOnEnter({key, target}) {
   const name = target.value.trim();
   const open = () => go(`topics/${name}`);
-  if (key === 'Enter' && isName(name)) get(`topics/${name}`).then(open, ({reason}) => reason === 'PARTITIONED' && open());
+  if (key === 'Enter' && isName(name)) get(`topics/${name}`).then(open, () => {}); // the list shows that nothing matches
 }
 
 const usageColumns = [

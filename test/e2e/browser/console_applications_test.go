@@ -81,13 +81,16 @@ func paceAQueue(t *testing.T, p person) {
 	p.sees("Not accepted", "nightly")
 	p.forgive("status of 400")
 	require.Empty(t, p.field(t, queue, "rate_limit"))
+	p.fill("Burst", "7")
+	p.click("Skip overlap")
 	p.enter("Schedule", "30 2 1 1 *")
-	p.sees("100 jobs in 1m", "-12-31 17:30:00 UTC", "-01-01 02:30:00 Asia/Tokyo")
+	p.sees("100 jobs in 1m, in bursts of up to 7", "without overlap", "-12-31 17:30:00 UTC", "-01-01 02:30:00 Asia/Tokyo")
 
 	p.click("Settings…")
-	for _, label := range []string{"Rate limit", "Rate period", "Schedule", "Time zone"} {
+	for _, label := range []string{"Rate limit", "Rate period", "Burst", "Schedule", "Time zone"} {
 		p.fill(label, " ")
 	}
+	p.click("Skip overlap")
 	p.click("Save")
 	p.until("neither setting", `!/Rate limit|Next job/.test(person.text())`)
 	require.Empty(t, p.field(t, queue, "cron"))

@@ -6,9 +6,6 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// partitioned is the response from which the console learns that a topic has several partitions.
-const partitioned = "409 (Conflict)"
-
 func choosePartitions(t *testing.T, p person) {
 	p.goTo("new-topic")
 	p.fill("Name", "-views")
@@ -38,7 +35,6 @@ func choosePartitions(t *testing.T, p person) {
 		return p.field(t, "topics?prefix=-views", "topics").([]any)[0].(map[string]any)["partitions"]
 	}
 	p.confirm(func() { p.click("Save") }, count, "Change settings", "Partitions cannot be removed")
-	p.forgive(partitioned)
 }
 
 // KF10. In these tables, seesRows gets the partitions.
@@ -52,24 +48,31 @@ func readAllPartitions(t *testing.T, p person) {
 	p.waitFor("Stop following")
 	p.produce(t, "clicks:7", 1)
 	p.seesRows(7, 2, 10)
+	p.enter("Key", "ann")
+	p.seesRows(2, 10)
+	p.call(t, "POST", "topics/clicks:1/records", `{"key":"bob","value":"other"}`)
+	p.call(t, "POST", "topics/clicks:11/records", `{"key":"ann","value":"newest"}`)
+	p.seesRows(11, 2, 10)
 	p.click("ann")
-	p.sees("Key history", "2 found in all 12 partitions")
+	p.sees("Key history", "3 found in all 12 partitions, newest first")
 	p.click("0")
-	p.sees("Record 0", "clicks:2", "newer")
+	p.sees("Record 0", "clicks:11", "newest")
 
 	p.produce(t, "clicks:0", 49)
 	p.goTo("topics/clicks")
-	p.enter("Offset or time", "1h")
-	p.sees("50 found", "newer")
 	p.click("Next →")
-	p.seesRows(7, 10)
+	p.seesRows(1, 7, 2, 10)
+	p.enter("Offset or time", "1h")
+	p.sees("oldest first", "older")
+	p.click("Next →")
+	p.seesRows(0, 0, 0, 0)
 	p.enter("Text", "older")
 	p.seesRows(10)
 	p.click("By partition")
 	p.until("numeric order", `/clicks:0 0 49 .*clicks:9 .*clicks:10 0 1 /.test(person.text())`)
 
 	p.call(t, "POST", "topics/clicks:0/cursors/report/rewind?to=earliest")
-	p.click("Consumers", "report", "All partitions")
+	p.click("Consumers", "Show each partition", "report", "All partitions")
 	p.sees("Lag 49", "All 12 partitions")
 	lag := func() any { return p.field(t, "topics/clicks/cursors/report", "lag") }
 	p.confirm(func() {
@@ -77,12 +80,14 @@ func readAllPartitions(t *testing.T, p person) {
 		p.enter("Continue at", "latest")
 	}, lag, "Rewind", "in all 12 partitions", "exists in only 1 partition")
 	require.Zero(t, lag())
+	p.goTo("topics?q=clicks")
+	p.click("1 cursor")
+	p.sees("report 12 partitions 0")
 
 	p.goTo("topics/clicks/produce")
 	p.fill("Value", "by hand")
 	p.click("Produce")
 	p.sees("Appended to clicks:", "Show in list", "by hand")
-	p.forgive(partitioned)
 }
 
 func fixJobsOfAllPartitions(t *testing.T, p person) {
@@ -120,8 +125,7 @@ func downloadAllPartitions(t *testing.T, d downloader) {
 	d.produce(t, "scans:0", 5000)
 	d.produce(t, "scans:2", 1)
 	d.goTo("topics/scans")
-	rows := parseCSV(t, d.download("All records, partition by partition", "CSV", "scans.csv"), ',')
+	rows := parseCSV(t, d.download("All records of all partitions", "CSV", "scans.csv"), ',')
 	require.Len(t, rows, 5002)
 	require.Equal(t, [][]string{{"partition", "offset"}, {"0", "0"}, {"2", "0"}}, [][]string{rows[0][:2], rows[1][:2], rows[5001][:2]})
-	d.forgive(partitioned)
 }

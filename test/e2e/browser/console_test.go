@@ -148,6 +148,7 @@ func followWhileNodesDie(t *testing.T, b context.Context) {
 	p.sees("2 of 3 voters healthy", second.Name+" voter does not respond")
 	require.NoError(t, second.Revive())
 	p.sees("3 of 3 voters healthy")
+	p.until("the figures of each node", `person.text().match(/ ok \S+ [\d.,]+ [MGT]iB \d+/g)?.length === 3`)
 	p.until("a green line", `Boolean(document.querySelector('#health .good'))`)
 }
 
