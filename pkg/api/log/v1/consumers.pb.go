@@ -515,7 +515,10 @@ type ListConsumersRequest struct {
 	// At most 1,000; 0 means 1,000.
 	Limit uint32 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`
 	// Lists only those whose name or topic contains this text, ignoring case.
-	Contains      string `protobuf:"bytes,6,opt,name=contains,proto3" json:"contains,omitempty"`
+	Contains string `protobuf:"bytes,6,opt,name=contains,proto3" json:"contains,omitempty"`
+	// Lists one sum for each cursor or queue of a topic with several partitions, under the bare name.
+	// An older leader ignores this, and lists each partition.
+	SumPartitions bool `protobuf:"varint,7,opt,name=sum_partitions,json=sumPartitions,proto3" json:"sum_partitions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -590,6 +593,13 @@ func (x *ListConsumersRequest) GetContains() string {
 		return x.Contains
 	}
 	return ""
+}
+
+func (x *ListConsumersRequest) GetSumPartitions() bool {
+	if x != nil {
+		return x.SumPartitions
+	}
+	return false
 }
 
 type ListCursorsResponse struct {
@@ -678,7 +688,14 @@ type QueueSettings struct {
 	// "@every 10s". Empty: never. Setting this or cron_zone also needs the permission `produce`.
 	Cron *string `protobuf:"bytes,12,opt,name=cron,proto3,oneof" json:"cron,omitempty"`
 	// The time zone of cron, like "Europe/Berlin". Empty means UTC.
-	CronZone      *string `protobuf:"bytes,13,opt,name=cron_zone,json=cronZone,proto3,oneof" json:"cron_zone,omitempty"`
+	CronZone *string `protobuf:"bytes,13,opt,name=cron_zone,json=cronZone,proto3,oneof" json:"cron_zone,omitempty"`
+	// A key takes a new unique job once its job is finished, dead or cancelled, without a deletion by the worker.
+	Unique *bool `protobuf:"varint,14,opt,name=unique,proto3,oneof" json:"unique,omitempty"`
+	// With cron: a tick waits until the job of the tick before it is finished, dead or cancelled. The ticks that pass
+	// meanwhile become one job.
+	SkipOverlap *bool `protobuf:"varint,15,opt,name=skip_overlap,json=skipOverlap,proto3,oneof" json:"skip_overlap,omitempty"`
+	// With rate_limit: how many leases an idle queue saves up, at most 1,000,000,000. 0 means one second's worth, and at least one.
+	RateBurst     *uint32 `protobuf:"varint,16,opt,name=rate_burst,json=rateBurst,proto3,oneof" json:"rate_burst,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -802,6 +819,27 @@ func (x *QueueSettings) GetCronZone() string {
 		return *x.CronZone
 	}
 	return ""
+}
+
+func (x *QueueSettings) GetUnique() bool {
+	if x != nil && x.Unique != nil {
+		return *x.Unique
+	}
+	return false
+}
+
+func (x *QueueSettings) GetSkipOverlap() bool {
+	if x != nil && x.SkipOverlap != nil {
+		return *x.SkipOverlap
+	}
+	return false
+}
+
+func (x *QueueSettings) GetRateBurst() uint32 {
+	if x != nil && x.RateBurst != nil {
+		return *x.RateBurst
+	}
+	return 0
 }
 
 type Queue struct {
@@ -1703,7 +1741,7 @@ const file_log_v1_consumers_proto_rawDesc = "" +
 	"\x13DeleteCursorRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x16\n" +
 	"\x06cursor\x18\x02 \x01(\tR\x06cursor\"\x16\n" +
-	"\x14DeleteCursorResponse\"\xb2\x01\n" +
+	"\x14DeleteCursorResponse\"\xd9\x01\n" +
 	"\x14ListConsumersRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1f\n" +
@@ -1712,10 +1750,11 @@ const file_log_v1_consumers_proto_rawDesc = "" +
 	"\n" +
 	"after_name\x18\x04 \x01(\tR\tafterName\x12\x14\n" +
 	"\x05limit\x18\x05 \x01(\rR\x05limit\x12\x1a\n" +
-	"\bcontains\x18\x06 \x01(\tR\bcontains\"S\n" +
+	"\bcontains\x18\x06 \x01(\tR\bcontains\x12%\n" +
+	"\x0esum_partitions\x18\a \x01(\bR\rsumPartitions\"S\n" +
 	"\x13ListCursorsResponse\x12(\n" +
 	"\acursors\x18\x01 \x03(\v2\x0e.log.v1.CursorR\acursors\x12\x12\n" +
-	"\x04more\x18\x02 \x01(\bR\x04more\"\x9e\x05\n" +
+	"\x04more\x18\x02 \x01(\bR\x04more\"\xb2\x06\n" +
 	"\rQueueSettings\x12\x1e\n" +
 	"\blease_ms\x18\x01 \x01(\rH\x00R\aleaseMs\x88\x01\x01\x12&\n" +
 	"\fmax_attempts\x18\x02 \x01(\rH\x01R\vmaxAttempts\x88\x01\x01\x12'\n" +
@@ -1734,7 +1773,11 @@ const file_log_v1_consumers_proto_rawDesc = "" +
 	"\x0erate_period_ms\x18\v \x01(\x04H\n" +
 	"R\fratePeriodMs\x88\x01\x01\x12\x17\n" +
 	"\x04cron\x18\f \x01(\tH\vR\x04cron\x88\x01\x01\x12 \n" +
-	"\tcron_zone\x18\r \x01(\tH\fR\bcronZone\x88\x01\x01B\v\n" +
+	"\tcron_zone\x18\r \x01(\tH\fR\bcronZone\x88\x01\x01\x12\x1b\n" +
+	"\x06unique\x18\x0e \x01(\bH\rR\x06unique\x88\x01\x01\x12&\n" +
+	"\fskip_overlap\x18\x0f \x01(\bH\x0eR\vskipOverlap\x88\x01\x01\x12\"\n" +
+	"\n" +
+	"rate_burst\x18\x10 \x01(\rH\x0fR\trateBurst\x88\x01\x01B\v\n" +
 	"\t_lease_msB\x0f\n" +
 	"\r_max_attemptsB\x10\n" +
 	"\x0e_max_in_flightB\t\n" +
@@ -1748,7 +1791,10 @@ const file_log_v1_consumers_proto_rawDesc = "" +
 	"\x0f_rate_period_msB\a\n" +
 	"\x05_cronB\f\n" +
 	"\n" +
-	"_cron_zone\"\xc5\x03\n" +
+	"_cron_zoneB\t\n" +
+	"\a_uniqueB\x0f\n" +
+	"\r_skip_overlapB\r\n" +
+	"\v_rate_burst\"\xc5\x03\n" +
 	"\x05Queue\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x121\n" +

@@ -123,7 +123,8 @@ type GetKeyResponse struct {
 	ScanBefore uint64 `protobuf:"varint,3,opt,name=scan_before,json=scanBefore,proto3" json:"scan_before,omitempty"`
 	// The record's partition. It is set if the request has the bare name of a topic with several.
 	Partition *uint32 `protobuf:"varint,4,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
-	// With partition: the topic id that a condition on that partition expects.
+	// The id of the record's partition, for a KeyCondition. From format 5 on, it is also set for the
+	// bare name of a topic with one partition, which may grow before the write.
 	PartitionId   uint64 `protobuf:"varint,5,opt,name=partition_id,json=partitionId,proto3" json:"partition_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -732,19 +733,24 @@ func (x *ReadKeyResponse) GetCleanOffset() uint64 {
 	return 0
 }
 
-// KeyCondition is what must hold for a key before any record of the request is appended.
+// KeyCondition is what must hold for a key before any record of the request is appended. With a bare
+// name, it is about the key's newest record in all partitions. With a partition's name, it is about
+// that partition, unless it has partition_offset.
 type KeyCondition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Expected:
 	//
 	//	*KeyCondition_Offset
 	//	*KeyCondition_Exists
+	//	*KeyCondition_PartitionOffset
 	Expected isKeyCondition_Expected `protobuf_oneof:"expected"`
 	// If not 0, the topic must also have this id. A recreated topic reuses offsets, but not its id.
 	TopicId uint64 `protobuf:"varint,3,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
-	// Only with offset: the record must not be erased. An erasure keeps the offset, so without this
+	// Only with an offset: the record must not be erased. An erasure keeps the offset, so without this
 	// a writer could store again what it had read before.
-	NotErased     bool `protobuf:"varint,4,opt,name=not_erased,json=notErased,proto3" json:"not_erased,omitempty"`
+	NotErased bool `protobuf:"varint,4,opt,name=not_erased,json=notErased,proto3" json:"not_erased,omitempty"`
+	// Only with partition_offset: the partition_id of a read by key, or one of the topic_ids of an Append.
+	PartitionId   uint64 `protobuf:"varint,5,opt,name=partition_id,json=partitionId,proto3" json:"partition_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -804,6 +810,15 @@ func (x *KeyCondition) GetExists() bool {
 	return false
 }
 
+func (x *KeyCondition) GetPartitionOffset() uint64 {
+	if x != nil {
+		if x, ok := x.Expected.(*KeyCondition_PartitionOffset); ok {
+			return x.PartitionOffset
+		}
+	}
+	return 0
+}
+
 func (x *KeyCondition) GetTopicId() uint64 {
 	if x != nil {
 		return x.TopicId
@@ -818,23 +833,40 @@ func (x *KeyCondition) GetNotErased() bool {
 	return false
 }
 
+func (x *KeyCondition) GetPartitionId() uint64 {
+	if x != nil {
+		return x.PartitionId
+	}
+	return 0
+}
+
 type isKeyCondition_Expected interface {
 	isKeyCondition_Expected()
 }
 
 type KeyCondition_Offset struct {
-	// The key's newest record has this offset.
+	// The key's newest record has this offset. The bare name of a topic with several partitions gets
+	// PARTITIONED; use partition_offset.
 	Offset uint64 `protobuf:"varint,1,opt,name=offset,proto3,oneof"`
 }
 
 type KeyCondition_Exists struct {
-	// Whether the key exists. A deleted or expired key does not.
+	// Whether the key exists. A deleted or expired key does not. In a topic with a `unique` queue,
+	// false also holds once the key's job has ended.
 	Exists bool `protobuf:"varint,2,opt,name=exists,proto3,oneof"`
+}
+
+type KeyCondition_PartitionOffset struct {
+	// The key's newest record in the whole topic has this offset in the partition partition_id. It
+	// needs format 5. Older nodes and proxies refuse it with INVALID.
+	PartitionOffset uint64 `protobuf:"varint,6,opt,name=partition_offset,json=partitionOffset,proto3,oneof"`
 }
 
 func (*KeyCondition_Offset) isKeyCondition_Expected() {}
 
 func (*KeyCondition_Exists) isKeyCondition_Expected() {}
+
+func (*KeyCondition_PartitionOffset) isKeyCondition_Expected() {}
 
 // KeyRecords is a write to one key.
 type KeyRecords struct {
@@ -1247,13 +1279,15 @@ const file_log_v1_keys_proto_rawDesc = "" +
 	"\x04more\x18\x03 \x01(\bR\x04more\x12\x12\n" +
 	"\x04next\x18\x04 \x01(\x04R\x04next\x12%\n" +
 	"\x0edeleted_before\x18\x05 \x01(\x04R\rdeletedBefore\x12!\n" +
-	"\fclean_offset\x18\x06 \x01(\x04R\vcleanOffset\"\x88\x01\n" +
+	"\fclean_offset\x18\x06 \x01(\x04R\vcleanOffset\"\xd8\x01\n" +
 	"\fKeyCondition\x12\x18\n" +
 	"\x06offset\x18\x01 \x01(\x04H\x00R\x06offset\x12\x18\n" +
-	"\x06exists\x18\x02 \x01(\bH\x00R\x06exists\x12\x19\n" +
+	"\x06exists\x18\x02 \x01(\bH\x00R\x06exists\x12+\n" +
+	"\x10partition_offset\x18\x06 \x01(\x04H\x00R\x0fpartitionOffset\x12\x19\n" +
 	"\btopic_id\x18\x03 \x01(\x04R\atopicId\x12\x1d\n" +
 	"\n" +
-	"not_erased\x18\x04 \x01(\bR\tnotErasedB\n" +
+	"not_erased\x18\x04 \x01(\bR\tnotErased\x12!\n" +
+	"\fpartition_id\x18\x05 \x01(\x04R\vpartitionIdB\n" +
 	"\n" +
 	"\bexpected\"\xc8\x01\n" +
 	"\n" +
@@ -1364,6 +1398,7 @@ func file_log_v1_keys_proto_init() {
 	file_log_v1_keys_proto_msgTypes[8].OneofWrappers = []any{
 		(*KeyCondition_Offset)(nil),
 		(*KeyCondition_Exists)(nil),
+		(*KeyCondition_PartitionOffset)(nil),
 	}
 	file_log_v1_keys_proto_msgTypes[13].OneofWrappers = []any{}
 	type x struct{}

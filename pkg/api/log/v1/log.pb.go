@@ -364,11 +364,12 @@ type ConsumeRequest struct {
 	// Consume only: the response reflects every record that the cluster acknowledged to any
 	// client before the call. It costs a round trip to the leader.
 	Linearizable bool `protobuf:"varint,2,opt,name=linearizable,proto3" json:"linearizable,omitempty"`
-	// These four are as in TopicConsumeRequest.
-	CleanOffset   *uint64 `protobuf:"varint,11,opt,name=clean_offset,json=cleanOffset,proto3,oneof" json:"clean_offset,omitempty"`
-	WithHoles     bool    `protobuf:"varint,12,opt,name=with_holes,json=withHoles,proto3" json:"with_holes,omitempty"`
-	WithTimes     bool    `protobuf:"varint,13,opt,name=with_times,json=withTimes,proto3" json:"with_times,omitempty"`
-	WithBatches   bool    `protobuf:"varint,14,opt,name=with_batches,json=withBatches,proto3" json:"with_batches,omitempty"`
+	// These five are as in TopicConsumeRequest.
+	CleanOffset   *uint64     `protobuf:"varint,11,opt,name=clean_offset,json=cleanOffset,proto3,oneof" json:"clean_offset,omitempty"`
+	WithHoles     bool        `protobuf:"varint,12,opt,name=with_holes,json=withHoles,proto3" json:"with_holes,omitempty"`
+	WithTimes     bool        `protobuf:"varint,13,opt,name=with_times,json=withTimes,proto3" json:"with_times,omitempty"`
+	WithBatches   bool        `protobuf:"varint,14,opt,name=with_batches,json=withBatches,proto3" json:"with_batches,omitempty"`
+	AllPartitions *TopicRange `protobuf:"bytes,15,opt,name=all_partitions,json=allPartitions,proto3" json:"all_partitions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -445,6 +446,144 @@ func (x *ConsumeRequest) GetWithBatches() bool {
 	return false
 }
 
+func (x *ConsumeRequest) GetAllPartitions() *TopicRange {
+	if x != nil {
+		return x.AllPartitions
+	}
+	return nil
+}
+
+// TopicRange selects records of all partitions of a topic. The empty range begins with the earliest
+// record, and has no end.
+type TopicRange struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Continue after the response that had this bookmark. It replaces from, offset and clean_offset.
+	// Repeat newest_first. If until is set, the range keeps the end that its first request got.
+	Bookmark string `protobuf:"bytes,1,opt,name=bookmark,proto3" json:"bookmark,omitempty"`
+	// The older end of the range, in either order.
+	From *TopicPoint `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"`
+	// The newer end, exclusive. Without it, a stream that reads oldest first waits for new records.
+	Until *TopicPoint `protobuf:"bytes,3,opt,name=until,proto3" json:"until,omitempty"`
+	// Read backwards, from until or from the topic's current end.
+	NewestFirst   bool `protobuf:"varint,4,opt,name=newest_first,json=newestFirst,proto3" json:"newest_first,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TopicRange) Reset() {
+	*x = TopicRange{}
+	mi := &file_log_v1_log_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TopicRange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TopicRange) ProtoMessage() {}
+
+func (x *TopicRange) ProtoReflect() protoreflect.Message {
+	mi := &file_log_v1_log_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TopicRange.ProtoReflect.Descriptor instead.
+func (*TopicRange) Descriptor() ([]byte, []int) {
+	return file_log_v1_log_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *TopicRange) GetBookmark() string {
+	if x != nil {
+		return x.Bookmark
+	}
+	return ""
+}
+
+func (x *TopicRange) GetFrom() *TopicPoint {
+	if x != nil {
+		return x.From
+	}
+	return nil
+}
+
+func (x *TopicRange) GetUntil() *TopicPoint {
+	if x != nil {
+		return x.Until
+	}
+	return nil
+}
+
+func (x *TopicRange) GetNewestFirst() bool {
+	if x != nil {
+		return x.NewestFirst
+	}
+	return false
+}
+
+// TopicPoint has at most one field. Without any, it is the beginning of the topic.
+type TopicPoint struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The first record that was appended at or after this time in Unix nanoseconds, or else the
+	// topic's current end.
+	Time *int64 `protobuf:"varint,1,opt,name=time,proto3,oneof" json:"time,omitempty"`
+	// So many offsets before the current end of each partition.
+	Last          *uint64 `protobuf:"varint,2,opt,name=last,proto3,oneof" json:"last,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TopicPoint) Reset() {
+	*x = TopicPoint{}
+	mi := &file_log_v1_log_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TopicPoint) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TopicPoint) ProtoMessage() {}
+
+func (x *TopicPoint) ProtoReflect() protoreflect.Message {
+	mi := &file_log_v1_log_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TopicPoint.ProtoReflect.Descriptor instead.
+func (*TopicPoint) Descriptor() ([]byte, []int) {
+	return file_log_v1_log_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *TopicPoint) GetTime() int64 {
+	if x != nil && x.Time != nil {
+		return *x.Time
+	}
+	return 0
+}
+
+func (x *TopicPoint) GetLast() uint64 {
+	if x != nil && x.Last != nil {
+		return *x.Last
+	}
+	return 0
+}
+
 type ConsumeResponse struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Record *Record                `protobuf:"bytes,2,opt,name=record,proto3" json:"record,omitempty"`
@@ -460,22 +599,35 @@ type ConsumeResponse struct {
 	HoleEnd uint64 `protobuf:"varint,6,opt,name=hole_end,json=holeEnd,proto3" json:"hole_end,omitempty"`
 	// Only from Consume with a cursor, for proxies: the cluster accepts the done token of a batch.
 	// A record with partition but without this field signals key order: its key may be in several
-	// partitions, so the next record must come from Consume too.
+	// partitions, so the next record must come from Consume too, or lie below batch_end.
 	BatchTokens bool `protobuf:"varint,7,opt,name=batch_tokens,json=batchTokens,proto3" json:"batch_tokens,omitempty"`
 	// The record's partition. It is set if the request has the bare name of a topic with several.
 	Partition *uint32 `protobuf:"varint,8,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
 	// Only after with_batches, in place of record: one or more records, in order. skipped and
-	// clean_offset belong to the first of them.
+	// clean_offset belong to the first of them, and bookmark to the last. All have the same partition.
 	Records []*Record `protobuf:"bytes,9,rep,name=records,proto3" json:"records,omitempty"`
 	// Only with records and a cursor, in place of done: the token of each record.
-	DoneTokens    []string `protobuf:"bytes,10,rep,name=done_tokens,json=doneTokens,proto3" json:"done_tokens,omitempty"`
+	DoneTokens []string `protobuf:"bytes,10,rep,name=done_tokens,json=doneTokens,proto3" json:"done_tokens,omitempty"`
+	// Only from Consume with a cursor, on the bare name of several partitions with keys. A stream of this
+	// record's partition may go on up to this offset, exclusive, and each key still keeps its order.
+	BatchEnd uint64 `protobuf:"varint,11,opt,name=batch_end,json=batchEnd,proto3" json:"batch_end,omitempty"`
+	// Only after all_partitions, in every response: another stream continues here with
+	// TopicRange.bookmark. The first response has no record, and later ones may lack one too.
+	Bookmark string `protobuf:"bytes,12,opt,name=bookmark,proto3" json:"bookmark,omitempty"`
+	// Only after all_partitions, in place of a record: the range is complete, and the stream ends.
+	// With this bookmark and a new until, another stream reads what was appended since.
+	IsEnd bool `protobuf:"varint,13,opt,name=is_end,json=isEnd,proto3" json:"is_end,omitempty"`
+	// Only after all_partitions, in the first response: the id of the topic's first partition.
+	TopicId uint64 `protobuf:"varint,14,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	// Only after all_partitions, in the first response and after a growth: the count of partitions.
+	Partitions    uint32 `protobuf:"varint,15,opt,name=partitions,proto3" json:"partitions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ConsumeResponse) Reset() {
 	*x = ConsumeResponse{}
-	mi := &file_log_v1_log_proto_msgTypes[5]
+	mi := &file_log_v1_log_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -487,7 +639,7 @@ func (x *ConsumeResponse) String() string {
 func (*ConsumeResponse) ProtoMessage() {}
 
 func (x *ConsumeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_log_proto_msgTypes[5]
+	mi := &file_log_v1_log_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -500,7 +652,7 @@ func (x *ConsumeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsumeResponse.ProtoReflect.Descriptor instead.
 func (*ConsumeResponse) Descriptor() ([]byte, []int) {
-	return file_log_v1_log_proto_rawDescGZIP(), []int{5}
+	return file_log_v1_log_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ConsumeResponse) GetRecord() *Record {
@@ -566,6 +718,41 @@ func (x *ConsumeResponse) GetDoneTokens() []string {
 	return nil
 }
 
+func (x *ConsumeResponse) GetBatchEnd() uint64 {
+	if x != nil {
+		return x.BatchEnd
+	}
+	return 0
+}
+
+func (x *ConsumeResponse) GetBookmark() string {
+	if x != nil {
+		return x.Bookmark
+	}
+	return ""
+}
+
+func (x *ConsumeResponse) GetIsEnd() bool {
+	if x != nil {
+		return x.IsEnd
+	}
+	return false
+}
+
+func (x *ConsumeResponse) GetTopicId() uint64 {
+	if x != nil {
+		return x.TopicId
+	}
+	return 0
+}
+
+func (x *ConsumeResponse) GetPartitions() uint32 {
+	if x != nil {
+		return x.Partitions
+	}
+	return 0
+}
+
 type GetServersRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -574,7 +761,7 @@ type GetServersRequest struct {
 
 func (x *GetServersRequest) Reset() {
 	*x = GetServersRequest{}
-	mi := &file_log_v1_log_proto_msgTypes[6]
+	mi := &file_log_v1_log_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -586,7 +773,7 @@ func (x *GetServersRequest) String() string {
 func (*GetServersRequest) ProtoMessage() {}
 
 func (x *GetServersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_log_proto_msgTypes[6]
+	mi := &file_log_v1_log_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -599,7 +786,7 @@ func (x *GetServersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetServersRequest.ProtoReflect.Descriptor instead.
 func (*GetServersRequest) Descriptor() ([]byte, []int) {
-	return file_log_v1_log_proto_rawDescGZIP(), []int{6}
+	return file_log_v1_log_proto_rawDescGZIP(), []int{8}
 }
 
 type GetServersResponse struct {
@@ -611,7 +798,7 @@ type GetServersResponse struct {
 
 func (x *GetServersResponse) Reset() {
 	*x = GetServersResponse{}
-	mi := &file_log_v1_log_proto_msgTypes[7]
+	mi := &file_log_v1_log_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -623,7 +810,7 @@ func (x *GetServersResponse) String() string {
 func (*GetServersResponse) ProtoMessage() {}
 
 func (x *GetServersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_log_proto_msgTypes[7]
+	mi := &file_log_v1_log_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -636,7 +823,7 @@ func (x *GetServersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetServersResponse.ProtoReflect.Descriptor instead.
 func (*GetServersResponse) Descriptor() ([]byte, []int) {
-	return file_log_v1_log_proto_rawDescGZIP(), []int{7}
+	return file_log_v1_log_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *GetServersResponse) GetServers() []*Server {
@@ -658,7 +845,7 @@ type Server struct {
 
 func (x *Server) Reset() {
 	*x = Server{}
-	mi := &file_log_v1_log_proto_msgTypes[8]
+	mi := &file_log_v1_log_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -670,7 +857,7 @@ func (x *Server) String() string {
 func (*Server) ProtoMessage() {}
 
 func (x *Server) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_log_proto_msgTypes[8]
+	mi := &file_log_v1_log_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -683,7 +870,7 @@ func (x *Server) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Server.ProtoReflect.Descriptor instead.
 func (*Server) Descriptor() ([]byte, []int) {
-	return file_log_v1_log_proto_rawDescGZIP(), []int{8}
+	return file_log_v1_log_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Server) GetId() string {
@@ -717,7 +904,7 @@ type GetOffsetsRequest struct {
 
 func (x *GetOffsetsRequest) Reset() {
 	*x = GetOffsetsRequest{}
-	mi := &file_log_v1_log_proto_msgTypes[9]
+	mi := &file_log_v1_log_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -729,7 +916,7 @@ func (x *GetOffsetsRequest) String() string {
 func (*GetOffsetsRequest) ProtoMessage() {}
 
 func (x *GetOffsetsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_log_proto_msgTypes[9]
+	mi := &file_log_v1_log_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -742,7 +929,7 @@ func (x *GetOffsetsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetOffsetsRequest.ProtoReflect.Descriptor instead.
 func (*GetOffsetsRequest) Descriptor() ([]byte, []int) {
-	return file_log_v1_log_proto_rawDescGZIP(), []int{9}
+	return file_log_v1_log_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *GetOffsetsRequest) GetTime() int64 {
@@ -767,7 +954,7 @@ type GetOffsetsResponse struct {
 
 func (x *GetOffsetsResponse) Reset() {
 	*x = GetOffsetsResponse{}
-	mi := &file_log_v1_log_proto_msgTypes[10]
+	mi := &file_log_v1_log_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -779,7 +966,7 @@ func (x *GetOffsetsResponse) String() string {
 func (*GetOffsetsResponse) ProtoMessage() {}
 
 func (x *GetOffsetsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_log_proto_msgTypes[10]
+	mi := &file_log_v1_log_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -792,7 +979,7 @@ func (x *GetOffsetsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetOffsetsResponse.ProtoReflect.Descriptor instead.
 func (*GetOffsetsResponse) Descriptor() ([]byte, []int) {
-	return file_log_v1_log_proto_rawDescGZIP(), []int{10}
+	return file_log_v1_log_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *GetOffsetsResponse) GetLowest() uint64 {
@@ -832,7 +1019,7 @@ type Placement struct {
 
 func (x *Placement) Reset() {
 	*x = Placement{}
-	mi := &file_log_v1_log_proto_msgTypes[11]
+	mi := &file_log_v1_log_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -844,7 +1031,7 @@ func (x *Placement) String() string {
 func (*Placement) ProtoMessage() {}
 
 func (x *Placement) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_log_proto_msgTypes[11]
+	mi := &file_log_v1_log_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -857,7 +1044,7 @@ func (x *Placement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Placement.ProtoReflect.Descriptor instead.
 func (*Placement) Descriptor() ([]byte, []int) {
-	return file_log_v1_log_proto_rawDescGZIP(), []int{11}
+	return file_log_v1_log_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Placement) GetPart() uint32 {
@@ -921,7 +1108,7 @@ const file_log_v1_log_proto_rawDesc = "" +
 	"\tduplicate\x18\x02 \x01(\bR\tduplicate\x12!\n" +
 	"\tpartition\x18\x03 \x01(\rH\x00R\tpartition\x88\x01\x01B\f\n" +
 	"\n" +
-	"_partition\"\xe6\x01\n" +
+	"_partition\"\xa1\x02\n" +
 	"\x0eConsumeRequest\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\"\n" +
 	"\flinearizable\x18\x02 \x01(\bR\flinearizable\x12&\n" +
@@ -930,8 +1117,21 @@ const file_log_v1_log_proto_rawDesc = "" +
 	"with_holes\x18\f \x01(\bR\twithHoles\x12\x1d\n" +
 	"\n" +
 	"with_times\x18\r \x01(\bR\twithTimes\x12!\n" +
-	"\fwith_batches\x18\x0e \x01(\bR\vwithBatchesB\x0f\n" +
-	"\r_clean_offset\"\xe0\x02\n" +
+	"\fwith_batches\x18\x0e \x01(\bR\vwithBatches\x129\n" +
+	"\x0eall_partitions\x18\x0f \x01(\v2\x12.log.v1.TopicRangeR\rallPartitionsB\x0f\n" +
+	"\r_clean_offset\"\x9d\x01\n" +
+	"\n" +
+	"TopicRange\x12\x1a\n" +
+	"\bbookmark\x18\x01 \x01(\tR\bbookmark\x12&\n" +
+	"\x04from\x18\x02 \x01(\v2\x12.log.v1.TopicPointR\x04from\x12(\n" +
+	"\x05until\x18\x03 \x01(\v2\x12.log.v1.TopicPointR\x05until\x12!\n" +
+	"\fnewest_first\x18\x04 \x01(\bR\vnewestFirst\"P\n" +
+	"\n" +
+	"TopicPoint\x12\x17\n" +
+	"\x04time\x18\x01 \x01(\x03H\x00R\x04time\x88\x01\x01\x12\x17\n" +
+	"\x04last\x18\x02 \x01(\x04H\x01R\x04last\x88\x01\x01B\a\n" +
+	"\x05_timeB\a\n" +
+	"\x05_last\"\xeb\x03\n" +
 	"\x0fConsumeResponse\x12&\n" +
 	"\x06record\x18\x02 \x01(\v2\x0e.log.v1.RecordR\x06record\x12\x12\n" +
 	"\x04done\x18\x03 \x01(\tR\x04done\x12\x18\n" +
@@ -943,7 +1143,14 @@ const file_log_v1_log_proto_rawDesc = "" +
 	"\arecords\x18\t \x03(\v2\x0e.log.v1.RecordR\arecords\x12\x1f\n" +
 	"\vdone_tokens\x18\n" +
 	" \x03(\tR\n" +
-	"doneTokensB\x0f\n" +
+	"doneTokens\x12\x1b\n" +
+	"\tbatch_end\x18\v \x01(\x04R\bbatchEnd\x12\x1a\n" +
+	"\bbookmark\x18\f \x01(\tR\bbookmark\x12\x15\n" +
+	"\x06is_end\x18\r \x01(\bR\x05isEnd\x12\x19\n" +
+	"\btopic_id\x18\x0e \x01(\x04R\atopicId\x12\x1e\n" +
+	"\n" +
+	"partitions\x18\x0f \x01(\rR\n" +
+	"partitionsB\x0f\n" +
 	"\r_clean_offsetB\f\n" +
 	"\n" +
 	"_partitionJ\x04\b\x01\x10\x02\"\x13\n" +
@@ -990,44 +1197,49 @@ func file_log_v1_log_proto_rawDescGZIP() []byte {
 	return file_log_v1_log_proto_rawDescData
 }
 
-var file_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_log_v1_log_proto_goTypes = []any{
 	(*Record)(nil),             // 0: log.v1.Record
 	(*Header)(nil),             // 1: log.v1.Header
 	(*ProduceRequest)(nil),     // 2: log.v1.ProduceRequest
 	(*ProduceResponse)(nil),    // 3: log.v1.ProduceResponse
 	(*ConsumeRequest)(nil),     // 4: log.v1.ConsumeRequest
-	(*ConsumeResponse)(nil),    // 5: log.v1.ConsumeResponse
-	(*GetServersRequest)(nil),  // 6: log.v1.GetServersRequest
-	(*GetServersResponse)(nil), // 7: log.v1.GetServersResponse
-	(*Server)(nil),             // 8: log.v1.Server
-	(*GetOffsetsRequest)(nil),  // 9: log.v1.GetOffsetsRequest
-	(*GetOffsetsResponse)(nil), // 10: log.v1.GetOffsetsResponse
-	(*Placement)(nil),          // 11: log.v1.Placement
+	(*TopicRange)(nil),         // 5: log.v1.TopicRange
+	(*TopicPoint)(nil),         // 6: log.v1.TopicPoint
+	(*ConsumeResponse)(nil),    // 7: log.v1.ConsumeResponse
+	(*GetServersRequest)(nil),  // 8: log.v1.GetServersRequest
+	(*GetServersResponse)(nil), // 9: log.v1.GetServersResponse
+	(*Server)(nil),             // 10: log.v1.Server
+	(*GetOffsetsRequest)(nil),  // 11: log.v1.GetOffsetsRequest
+	(*GetOffsetsResponse)(nil), // 12: log.v1.GetOffsetsResponse
+	(*Placement)(nil),          // 13: log.v1.Placement
 }
 var file_log_v1_log_proto_depIdxs = []int32{
 	1,  // 0: log.v1.Record.headers:type_name -> log.v1.Header
 	0,  // 1: log.v1.ProduceRequest.record:type_name -> log.v1.Record
-	0,  // 2: log.v1.ConsumeResponse.record:type_name -> log.v1.Record
-	0,  // 3: log.v1.ConsumeResponse.records:type_name -> log.v1.Record
-	8,  // 4: log.v1.GetServersResponse.servers:type_name -> log.v1.Server
-	2,  // 5: log.v1.Log.Produce:input_type -> log.v1.ProduceRequest
-	4,  // 6: log.v1.Log.Consume:input_type -> log.v1.ConsumeRequest
-	4,  // 7: log.v1.Log.ConsumeStream:input_type -> log.v1.ConsumeRequest
-	2,  // 8: log.v1.Log.ProduceStream:input_type -> log.v1.ProduceRequest
-	6,  // 9: log.v1.Log.GetServers:input_type -> log.v1.GetServersRequest
-	9,  // 10: log.v1.Log.GetOffsets:input_type -> log.v1.GetOffsetsRequest
-	3,  // 11: log.v1.Log.Produce:output_type -> log.v1.ProduceResponse
-	5,  // 12: log.v1.Log.Consume:output_type -> log.v1.ConsumeResponse
-	5,  // 13: log.v1.Log.ConsumeStream:output_type -> log.v1.ConsumeResponse
-	3,  // 14: log.v1.Log.ProduceStream:output_type -> log.v1.ProduceResponse
-	7,  // 15: log.v1.Log.GetServers:output_type -> log.v1.GetServersResponse
-	10, // 16: log.v1.Log.GetOffsets:output_type -> log.v1.GetOffsetsResponse
-	11, // [11:17] is the sub-list for method output_type
-	5,  // [5:11] is the sub-list for method input_type
-	5,  // [5:5] is the sub-list for extension type_name
-	5,  // [5:5] is the sub-list for extension extendee
-	0,  // [0:5] is the sub-list for field type_name
+	5,  // 2: log.v1.ConsumeRequest.all_partitions:type_name -> log.v1.TopicRange
+	6,  // 3: log.v1.TopicRange.from:type_name -> log.v1.TopicPoint
+	6,  // 4: log.v1.TopicRange.until:type_name -> log.v1.TopicPoint
+	0,  // 5: log.v1.ConsumeResponse.record:type_name -> log.v1.Record
+	0,  // 6: log.v1.ConsumeResponse.records:type_name -> log.v1.Record
+	10, // 7: log.v1.GetServersResponse.servers:type_name -> log.v1.Server
+	2,  // 8: log.v1.Log.Produce:input_type -> log.v1.ProduceRequest
+	4,  // 9: log.v1.Log.Consume:input_type -> log.v1.ConsumeRequest
+	4,  // 10: log.v1.Log.ConsumeStream:input_type -> log.v1.ConsumeRequest
+	2,  // 11: log.v1.Log.ProduceStream:input_type -> log.v1.ProduceRequest
+	8,  // 12: log.v1.Log.GetServers:input_type -> log.v1.GetServersRequest
+	11, // 13: log.v1.Log.GetOffsets:input_type -> log.v1.GetOffsetsRequest
+	3,  // 14: log.v1.Log.Produce:output_type -> log.v1.ProduceResponse
+	7,  // 15: log.v1.Log.Consume:output_type -> log.v1.ConsumeResponse
+	7,  // 16: log.v1.Log.ConsumeStream:output_type -> log.v1.ConsumeResponse
+	3,  // 17: log.v1.Log.ProduceStream:output_type -> log.v1.ProduceResponse
+	9,  // 18: log.v1.Log.GetServers:output_type -> log.v1.GetServersResponse
+	12, // 19: log.v1.Log.GetOffsets:output_type -> log.v1.GetOffsetsResponse
+	14, // [14:20] is the sub-list for method output_type
+	8,  // [8:14] is the sub-list for method input_type
+	8,  // [8:8] is the sub-list for extension type_name
+	8,  // [8:8] is the sub-list for extension extendee
+	0,  // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_log_v1_log_proto_init() }
@@ -1037,16 +1249,17 @@ func file_log_v1_log_proto_init() {
 	}
 	file_log_v1_log_proto_msgTypes[3].OneofWrappers = []any{}
 	file_log_v1_log_proto_msgTypes[4].OneofWrappers = []any{}
-	file_log_v1_log_proto_msgTypes[5].OneofWrappers = []any{}
-	file_log_v1_log_proto_msgTypes[9].OneofWrappers = []any{}
-	file_log_v1_log_proto_msgTypes[10].OneofWrappers = []any{}
+	file_log_v1_log_proto_msgTypes[6].OneofWrappers = []any{}
+	file_log_v1_log_proto_msgTypes[7].OneofWrappers = []any{}
+	file_log_v1_log_proto_msgTypes[11].OneofWrappers = []any{}
+	file_log_v1_log_proto_msgTypes[12].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_log_v1_log_proto_rawDesc), len(file_log_v1_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   12,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -378,7 +378,12 @@ type TopicConsumeRequest struct {
 	// ConsumeStream only: put many records into each response, in its field records. That is several
 	// times as fast for small records. The server never waits to fill a response. A server that does
 	// not know this field sets record instead, so read both.
-	WithBatches   bool `protobuf:"varint,14,opt,name=with_batches,json=withBatches,proto3" json:"with_batches,omitempty"`
+	WithBatches bool `protobuf:"varint,14,opt,name=with_batches,json=withBatches,proto3" json:"with_batches,omitempty"`
+	// ConsumeStream only, without a cursor: read a range of all partitions in the order of their
+	// appends, with bookmarks. An offset continues a stream from before the topic grew: partition 0
+	// from there, and the others from offset 0. It needs format 5. An older server ignores it, and
+	// then sends no bookmark.
+	AllPartitions *TopicRange `protobuf:"bytes,15,opt,name=all_partitions,json=allPartitions,proto3" json:"all_partitions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -509,6 +514,13 @@ func (x *TopicConsumeRequest) GetWithBatches() bool {
 		return x.WithBatches
 	}
 	return false
+}
+
+func (x *TopicConsumeRequest) GetAllPartitions() *TopicRange {
+	if x != nil {
+		return x.AllPartitions
+	}
+	return nil
 }
 
 type TopicOffsetsRequest struct {
@@ -2082,7 +2094,7 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"\tduplicate\x18\x02 \x01(\bR\tduplicate\x121\n" +
 	"\n" +
 	"placements\x18\x03 \x03(\v2\x11.log.v1.PlacementR\n" +
-	"placements\"\xc9\x03\n" +
+	"placements\"\x84\x04\n" +
 	"\x13TopicConsumeRequest\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\"\n" +
 	"\flinearizable\x18\x02 \x01(\bR\flinearizable\x12\x14\n" +
@@ -2100,7 +2112,8 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"with_holes\x18\f \x01(\bR\twithHoles\x12\x1d\n" +
 	"\n" +
 	"with_times\x18\r \x01(\bR\twithTimes\x12!\n" +
-	"\fwith_batches\x18\x0e \x01(\bR\vwithBatchesB\x0f\n" +
+	"\fwith_batches\x18\x0e \x01(\bR\vwithBatches\x129\n" +
+	"\x0eall_partitions\x18\x0f \x01(\v2\x12.log.v1.TopicRangeR\rallPartitionsB\x0f\n" +
 	"\r_clean_offset\"M\n" +
 	"\x13TopicOffsetsRequest\x12\x17\n" +
 	"\x04time\x18\x01 \x01(\x03H\x00R\x04time\x88\x01\x01\x12\x14\n" +
@@ -2336,95 +2349,97 @@ var file_log_v1_topics_proto_goTypes = []any{
 	(*PendingMember)(nil),        // 24: log.v1.PendingMember
 	(*Record)(nil),               // 25: log.v1.Record
 	(*Placement)(nil),            // 26: log.v1.Placement
-	(*CommitRequest)(nil),        // 27: log.v1.CommitRequest
-	(*RewindCursorRequest)(nil),  // 28: log.v1.RewindCursorRequest
-	(*ListConsumersRequest)(nil), // 29: log.v1.ListConsumersRequest
-	(*DeleteCursorRequest)(nil),  // 30: log.v1.DeleteCursorRequest
-	(*ReceiveRequest)(nil),       // 31: log.v1.ReceiveRequest
-	(*AckRequest)(nil),           // 32: log.v1.AckRequest
-	(*SetQueueRequest)(nil),      // 33: log.v1.SetQueueRequest
-	(*DeleteQueueRequest)(nil),   // 34: log.v1.DeleteQueueRequest
-	(*ProduceResponse)(nil),      // 35: log.v1.ProduceResponse
-	(*ConsumeResponse)(nil),      // 36: log.v1.ConsumeResponse
-	(*CommitResponse)(nil),       // 37: log.v1.CommitResponse
-	(*Cursor)(nil),               // 38: log.v1.Cursor
-	(*ListCursorsResponse)(nil),  // 39: log.v1.ListCursorsResponse
-	(*DeleteCursorResponse)(nil), // 40: log.v1.DeleteCursorResponse
-	(*ReceiveResponse)(nil),      // 41: log.v1.ReceiveResponse
-	(*AckResponse)(nil),          // 42: log.v1.AckResponse
-	(*Queue)(nil),                // 43: log.v1.Queue
-	(*ListQueuesResponse)(nil),   // 44: log.v1.ListQueuesResponse
-	(*DeleteQueueResponse)(nil),  // 45: log.v1.DeleteQueueResponse
+	(*TopicRange)(nil),           // 27: log.v1.TopicRange
+	(*CommitRequest)(nil),        // 28: log.v1.CommitRequest
+	(*RewindCursorRequest)(nil),  // 29: log.v1.RewindCursorRequest
+	(*ListConsumersRequest)(nil), // 30: log.v1.ListConsumersRequest
+	(*DeleteCursorRequest)(nil),  // 31: log.v1.DeleteCursorRequest
+	(*ReceiveRequest)(nil),       // 32: log.v1.ReceiveRequest
+	(*AckRequest)(nil),           // 33: log.v1.AckRequest
+	(*SetQueueRequest)(nil),      // 34: log.v1.SetQueueRequest
+	(*DeleteQueueRequest)(nil),   // 35: log.v1.DeleteQueueRequest
+	(*ProduceResponse)(nil),      // 36: log.v1.ProduceResponse
+	(*ConsumeResponse)(nil),      // 37: log.v1.ConsumeResponse
+	(*CommitResponse)(nil),       // 38: log.v1.CommitResponse
+	(*Cursor)(nil),               // 39: log.v1.Cursor
+	(*ListCursorsResponse)(nil),  // 40: log.v1.ListCursorsResponse
+	(*DeleteCursorResponse)(nil), // 41: log.v1.DeleteCursorResponse
+	(*ReceiveResponse)(nil),      // 42: log.v1.ReceiveResponse
+	(*AckResponse)(nil),          // 43: log.v1.AckResponse
+	(*Queue)(nil),                // 44: log.v1.Queue
+	(*ListQueuesResponse)(nil),   // 45: log.v1.ListQueuesResponse
+	(*DeleteQueueResponse)(nil),  // 46: log.v1.DeleteQueueResponse
 }
 var file_log_v1_topics_proto_depIdxs = []int32{
 	25, // 0: log.v1.TopicProduceRequest.record:type_name -> log.v1.Record
 	3,  // 1: log.v1.ProduceBatchRequest.parts:type_name -> log.v1.TopicRecords
 	25, // 2: log.v1.TopicRecords.records:type_name -> log.v1.Record
 	26, // 3: log.v1.ProduceBatchResponse.placements:type_name -> log.v1.Placement
-	0,  // 4: log.v1.Topic.keys:type_name -> log.v1.KeyMode
-	9,  // 5: log.v1.Topic.preview:type_name -> log.v1.TopicPreview
-	8,  // 6: log.v1.ListTopicsResponse.topics:type_name -> log.v1.Topic
-	0,  // 7: log.v1.CreateTopicRequest.keys:type_name -> log.v1.KeyMode
-	0,  // 8: log.v1.SetTopicRequest.keys:type_name -> log.v1.KeyMode
-	14, // 9: log.v1.SetTopicRequest.preview:type_name -> log.v1.TopicChange
-	0,  // 10: log.v1.TopicChange.keys:type_name -> log.v1.KeyMode
-	8,  // 11: log.v1.DeleteTopicResponse.holds_most:type_name -> log.v1.Topic
-	19, // 12: log.v1.EraseRequest.ranges:type_name -> log.v1.OffsetRange
-	24, // 13: log.v1.GetErasureResponse.pending:type_name -> log.v1.PendingMember
-	23, // 14: log.v1.GetErasureResponse.dead_letters:type_name -> log.v1.DeadLetters
-	1,  // 15: log.v1.Topics.Produce:input_type -> log.v1.TopicProduceRequest
-	2,  // 16: log.v1.Topics.ProduceBatch:input_type -> log.v1.ProduceBatchRequest
-	1,  // 17: log.v1.Topics.ProduceStream:input_type -> log.v1.TopicProduceRequest
-	3,  // 18: log.v1.Topics.ProduceBatchStream:input_type -> log.v1.TopicRecords
-	5,  // 19: log.v1.Topics.Consume:input_type -> log.v1.TopicConsumeRequest
-	5,  // 20: log.v1.Topics.ConsumeStream:input_type -> log.v1.TopicConsumeRequest
-	6,  // 21: log.v1.Topics.GetOffsets:input_type -> log.v1.TopicOffsetsRequest
-	10, // 22: log.v1.Topics.ListTopics:input_type -> log.v1.ListTopicsRequest
-	12, // 23: log.v1.Topics.CreateTopic:input_type -> log.v1.CreateTopicRequest
-	13, // 24: log.v1.Topics.SetTopic:input_type -> log.v1.SetTopicRequest
-	15, // 25: log.v1.Topics.TrimTopic:input_type -> log.v1.TrimTopicRequest
-	16, // 26: log.v1.Topics.DeleteTopic:input_type -> log.v1.DeleteTopicRequest
-	18, // 27: log.v1.Topics.Erase:input_type -> log.v1.EraseRequest
-	21, // 28: log.v1.Topics.GetErasure:input_type -> log.v1.GetErasureRequest
-	27, // 29: log.v1.Topics.Commit:input_type -> log.v1.CommitRequest
-	28, // 30: log.v1.Topics.RewindCursor:input_type -> log.v1.RewindCursorRequest
-	29, // 31: log.v1.Topics.ListCursors:input_type -> log.v1.ListConsumersRequest
-	30, // 32: log.v1.Topics.DeleteCursor:input_type -> log.v1.DeleteCursorRequest
-	31, // 33: log.v1.Topics.Receive:input_type -> log.v1.ReceiveRequest
-	32, // 34: log.v1.Topics.Ack:input_type -> log.v1.AckRequest
-	32, // 35: log.v1.Topics.AckStream:input_type -> log.v1.AckRequest
-	33, // 36: log.v1.Topics.SetQueue:input_type -> log.v1.SetQueueRequest
-	29, // 37: log.v1.Topics.ListQueues:input_type -> log.v1.ListConsumersRequest
-	34, // 38: log.v1.Topics.DeleteQueue:input_type -> log.v1.DeleteQueueRequest
-	35, // 39: log.v1.Topics.Produce:output_type -> log.v1.ProduceResponse
-	4,  // 40: log.v1.Topics.ProduceBatch:output_type -> log.v1.ProduceBatchResponse
-	35, // 41: log.v1.Topics.ProduceStream:output_type -> log.v1.ProduceResponse
-	4,  // 42: log.v1.Topics.ProduceBatchStream:output_type -> log.v1.ProduceBatchResponse
-	36, // 43: log.v1.Topics.Consume:output_type -> log.v1.ConsumeResponse
-	36, // 44: log.v1.Topics.ConsumeStream:output_type -> log.v1.ConsumeResponse
-	7,  // 45: log.v1.Topics.GetOffsets:output_type -> log.v1.TopicOffsetsResponse
-	11, // 46: log.v1.Topics.ListTopics:output_type -> log.v1.ListTopicsResponse
-	8,  // 47: log.v1.Topics.CreateTopic:output_type -> log.v1.Topic
-	8,  // 48: log.v1.Topics.SetTopic:output_type -> log.v1.Topic
-	8,  // 49: log.v1.Topics.TrimTopic:output_type -> log.v1.Topic
-	17, // 50: log.v1.Topics.DeleteTopic:output_type -> log.v1.DeleteTopicResponse
-	20, // 51: log.v1.Topics.Erase:output_type -> log.v1.EraseResponse
-	22, // 52: log.v1.Topics.GetErasure:output_type -> log.v1.GetErasureResponse
-	37, // 53: log.v1.Topics.Commit:output_type -> log.v1.CommitResponse
-	38, // 54: log.v1.Topics.RewindCursor:output_type -> log.v1.Cursor
-	39, // 55: log.v1.Topics.ListCursors:output_type -> log.v1.ListCursorsResponse
-	40, // 56: log.v1.Topics.DeleteCursor:output_type -> log.v1.DeleteCursorResponse
-	41, // 57: log.v1.Topics.Receive:output_type -> log.v1.ReceiveResponse
-	42, // 58: log.v1.Topics.Ack:output_type -> log.v1.AckResponse
-	42, // 59: log.v1.Topics.AckStream:output_type -> log.v1.AckResponse
-	43, // 60: log.v1.Topics.SetQueue:output_type -> log.v1.Queue
-	44, // 61: log.v1.Topics.ListQueues:output_type -> log.v1.ListQueuesResponse
-	45, // 62: log.v1.Topics.DeleteQueue:output_type -> log.v1.DeleteQueueResponse
-	39, // [39:63] is the sub-list for method output_type
-	15, // [15:39] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	27, // 4: log.v1.TopicConsumeRequest.all_partitions:type_name -> log.v1.TopicRange
+	0,  // 5: log.v1.Topic.keys:type_name -> log.v1.KeyMode
+	9,  // 6: log.v1.Topic.preview:type_name -> log.v1.TopicPreview
+	8,  // 7: log.v1.ListTopicsResponse.topics:type_name -> log.v1.Topic
+	0,  // 8: log.v1.CreateTopicRequest.keys:type_name -> log.v1.KeyMode
+	0,  // 9: log.v1.SetTopicRequest.keys:type_name -> log.v1.KeyMode
+	14, // 10: log.v1.SetTopicRequest.preview:type_name -> log.v1.TopicChange
+	0,  // 11: log.v1.TopicChange.keys:type_name -> log.v1.KeyMode
+	8,  // 12: log.v1.DeleteTopicResponse.holds_most:type_name -> log.v1.Topic
+	19, // 13: log.v1.EraseRequest.ranges:type_name -> log.v1.OffsetRange
+	24, // 14: log.v1.GetErasureResponse.pending:type_name -> log.v1.PendingMember
+	23, // 15: log.v1.GetErasureResponse.dead_letters:type_name -> log.v1.DeadLetters
+	1,  // 16: log.v1.Topics.Produce:input_type -> log.v1.TopicProduceRequest
+	2,  // 17: log.v1.Topics.ProduceBatch:input_type -> log.v1.ProduceBatchRequest
+	1,  // 18: log.v1.Topics.ProduceStream:input_type -> log.v1.TopicProduceRequest
+	3,  // 19: log.v1.Topics.ProduceBatchStream:input_type -> log.v1.TopicRecords
+	5,  // 20: log.v1.Topics.Consume:input_type -> log.v1.TopicConsumeRequest
+	5,  // 21: log.v1.Topics.ConsumeStream:input_type -> log.v1.TopicConsumeRequest
+	6,  // 22: log.v1.Topics.GetOffsets:input_type -> log.v1.TopicOffsetsRequest
+	10, // 23: log.v1.Topics.ListTopics:input_type -> log.v1.ListTopicsRequest
+	12, // 24: log.v1.Topics.CreateTopic:input_type -> log.v1.CreateTopicRequest
+	13, // 25: log.v1.Topics.SetTopic:input_type -> log.v1.SetTopicRequest
+	15, // 26: log.v1.Topics.TrimTopic:input_type -> log.v1.TrimTopicRequest
+	16, // 27: log.v1.Topics.DeleteTopic:input_type -> log.v1.DeleteTopicRequest
+	18, // 28: log.v1.Topics.Erase:input_type -> log.v1.EraseRequest
+	21, // 29: log.v1.Topics.GetErasure:input_type -> log.v1.GetErasureRequest
+	28, // 30: log.v1.Topics.Commit:input_type -> log.v1.CommitRequest
+	29, // 31: log.v1.Topics.RewindCursor:input_type -> log.v1.RewindCursorRequest
+	30, // 32: log.v1.Topics.ListCursors:input_type -> log.v1.ListConsumersRequest
+	31, // 33: log.v1.Topics.DeleteCursor:input_type -> log.v1.DeleteCursorRequest
+	32, // 34: log.v1.Topics.Receive:input_type -> log.v1.ReceiveRequest
+	33, // 35: log.v1.Topics.Ack:input_type -> log.v1.AckRequest
+	33, // 36: log.v1.Topics.AckStream:input_type -> log.v1.AckRequest
+	34, // 37: log.v1.Topics.SetQueue:input_type -> log.v1.SetQueueRequest
+	30, // 38: log.v1.Topics.ListQueues:input_type -> log.v1.ListConsumersRequest
+	35, // 39: log.v1.Topics.DeleteQueue:input_type -> log.v1.DeleteQueueRequest
+	36, // 40: log.v1.Topics.Produce:output_type -> log.v1.ProduceResponse
+	4,  // 41: log.v1.Topics.ProduceBatch:output_type -> log.v1.ProduceBatchResponse
+	36, // 42: log.v1.Topics.ProduceStream:output_type -> log.v1.ProduceResponse
+	4,  // 43: log.v1.Topics.ProduceBatchStream:output_type -> log.v1.ProduceBatchResponse
+	37, // 44: log.v1.Topics.Consume:output_type -> log.v1.ConsumeResponse
+	37, // 45: log.v1.Topics.ConsumeStream:output_type -> log.v1.ConsumeResponse
+	7,  // 46: log.v1.Topics.GetOffsets:output_type -> log.v1.TopicOffsetsResponse
+	11, // 47: log.v1.Topics.ListTopics:output_type -> log.v1.ListTopicsResponse
+	8,  // 48: log.v1.Topics.CreateTopic:output_type -> log.v1.Topic
+	8,  // 49: log.v1.Topics.SetTopic:output_type -> log.v1.Topic
+	8,  // 50: log.v1.Topics.TrimTopic:output_type -> log.v1.Topic
+	17, // 51: log.v1.Topics.DeleteTopic:output_type -> log.v1.DeleteTopicResponse
+	20, // 52: log.v1.Topics.Erase:output_type -> log.v1.EraseResponse
+	22, // 53: log.v1.Topics.GetErasure:output_type -> log.v1.GetErasureResponse
+	38, // 54: log.v1.Topics.Commit:output_type -> log.v1.CommitResponse
+	39, // 55: log.v1.Topics.RewindCursor:output_type -> log.v1.Cursor
+	40, // 56: log.v1.Topics.ListCursors:output_type -> log.v1.ListCursorsResponse
+	41, // 57: log.v1.Topics.DeleteCursor:output_type -> log.v1.DeleteCursorResponse
+	42, // 58: log.v1.Topics.Receive:output_type -> log.v1.ReceiveResponse
+	43, // 59: log.v1.Topics.Ack:output_type -> log.v1.AckResponse
+	43, // 60: log.v1.Topics.AckStream:output_type -> log.v1.AckResponse
+	44, // 61: log.v1.Topics.SetQueue:output_type -> log.v1.Queue
+	45, // 62: log.v1.Topics.ListQueues:output_type -> log.v1.ListQueuesResponse
+	46, // 63: log.v1.Topics.DeleteQueue:output_type -> log.v1.DeleteQueueResponse
+	40, // [40:64] is the sub-list for method output_type
+	16, // [16:40] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_log_v1_topics_proto_init() }

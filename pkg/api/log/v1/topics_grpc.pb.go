@@ -79,7 +79,9 @@ type TopicsClient interface {
 	// record, it is COMPACTED, with the offset at which to continue.
 	Consume(ctx context.Context, in *TopicConsumeRequest, opts ...grpc.CallOption) (*ConsumeResponse, error)
 	// ConsumeStream reads from an offset on, and waits at the end of the topic. It
-	// ends with TOPIC_NOT_FOUND when the topic is deleted.
+	// ends with TOPIC_NOT_FOUND when the topic is deleted. A request with a bare name, offset 0, and
+	// neither cursor, clean_offset nor with_holes reads all partitions from their earliest records, in
+	// the order of their appends, also while the topic grows. That needs format 5.
 	ConsumeStream(ctx context.Context, in *TopicConsumeRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ConsumeResponse], error)
 	// GetOffsets returns a topic's lowest and next offsets, and the offset for a given time.
 	GetOffsets(ctx context.Context, in *TopicOffsetsRequest, opts ...grpc.CallOption) (*TopicOffsetsResponse, error)
@@ -426,7 +428,9 @@ type TopicsServer interface {
 	// record, it is COMPACTED, with the offset at which to continue.
 	Consume(context.Context, *TopicConsumeRequest) (*ConsumeResponse, error)
 	// ConsumeStream reads from an offset on, and waits at the end of the topic. It
-	// ends with TOPIC_NOT_FOUND when the topic is deleted.
+	// ends with TOPIC_NOT_FOUND when the topic is deleted. A request with a bare name, offset 0, and
+	// neither cursor, clean_offset nor with_holes reads all partitions from their earliest records, in
+	// the order of their appends, also while the topic grows. That needs format 5.
 	ConsumeStream(*TopicConsumeRequest, grpc.ServerStreamingServer[ConsumeResponse]) error
 	// GetOffsets returns a topic's lowest and next offsets, and the offset for a given time.
 	GetOffsets(context.Context, *TopicOffsetsRequest) (*TopicOffsetsResponse, error)

@@ -563,9 +563,12 @@ type MirrorTopic struct {
 	// The settings that Kafka's clients have given, as lines of name=value.
 	KafkaSettings string `protobuf:"bytes,26,opt,name=kafka_settings,json=kafkaSettings,proto3" json:"kafka_settings,omitempty"`
 	// The size of the largest batch that the topic has ever got, if that exceeds 1 MiB. Only a target in format 5 can store it.
-	LargestPart   uint32 `protobuf:"varint,27,opt,name=largest_part,json=largestPart,proto3" json:"largest_part,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	LargestPart uint32 `protobuf:"varint,27,opt,name=largest_part,json=largestPart,proto3" json:"largest_part,omitempty"`
+	// These two are as in BackupTopic, from format 5 on. Unlike compaction.doubtful_before, they cover topics without keys.
+	DoubtfulBefore uint64 `protobuf:"varint,28,opt,name=doubtful_before,json=doubtfulBefore,proto3" json:"doubtful_before,omitempty"`
+	RevivedBefore  uint64 `protobuf:"varint,29,opt,name=revived_before,json=revivedBefore,proto3" json:"revived_before,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *MirrorTopic) Reset() {
@@ -790,6 +793,20 @@ func (x *MirrorTopic) GetKafkaSettings() string {
 func (x *MirrorTopic) GetLargestPart() uint32 {
 	if x != nil {
 		return x.LargestPart
+	}
+	return 0
+}
+
+func (x *MirrorTopic) GetDoubtfulBefore() uint64 {
+	if x != nil {
+		return x.DoubtfulBefore
+	}
+	return 0
+}
+
+func (x *MirrorTopic) GetRevivedBefore() uint64 {
+	if x != nil {
+		return x.RevivedBefore
 	}
 	return 0
 }
@@ -1703,7 +1720,7 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\rnext_topic_id\x18\x04 \x01(\x04R\vnextTopicId\x12\x18\n" +
 	"\aversion\x18\x05 \x01(\x04R\aversion\x12\x18\n" +
 	"\areached\x18\x06 \x01(\x04R\areached\x12\x14\n" +
-	"\x05exact\x18\a \x01(\bR\x05exact\"\xa5\t\n" +
+	"\x05exact\x18\a \x01(\bR\x05exact\"\xf5\t\n" +
 	"\vMirrorTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x16\n" +
@@ -1738,7 +1755,9 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"partitions\x120\n" +
 	"\x14compaction_lag_nanos\x18\x19 \x01(\x03R\x12compactionLagNanos\x12%\n" +
 	"\x0ekafka_settings\x18\x1a \x01(\tR\rkafkaSettings\x12!\n" +
-	"\flargest_part\x18\x1b \x01(\rR\vlargestPart\x1a?\n" +
+	"\flargest_part\x18\x1b \x01(\rR\vlargestPart\x12'\n" +
+	"\x0fdoubtful_before\x18\x1c \x01(\x04R\x0edoubtfulBefore\x12%\n" +
+	"\x0erevived_before\x18\x1d \x01(\x04R\rrevivedBefore\x1a?\n" +
 	"\x11CursorCleansEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\x1a@\n" +

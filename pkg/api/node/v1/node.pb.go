@@ -1321,7 +1321,12 @@ type FetchRequest struct {
 	// If not 0, the topic must have this id.
 	TopicId uint64 `protobuf:"varint,10,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
 	// The caller understands holes and tombstones. Others are refused when they reach one.
-	WithHoles     bool `protobuf:"varint,11,opt,name=with_holes,json=withHoles,proto3" json:"with_holes,omitempty"`
+	WithHoles bool `protobuf:"varint,11,opt,name=with_holes,json=withHoles,proto3" json:"with_holes,omitempty"`
+	// FetchTopicStream only: a client's encoded log.v1.TopicConsumeRequest for all partitions of the
+	// topic. The responses then have the field responses in place of batches.
+	WholeRequest []byte `protobuf:"bytes,12,opt,name=whole_request,json=wholeRequest,proto3" json:"whole_request,omitempty"`
+	// With whole_request: continue after the response that had this bookmark.
+	Bookmark      string `protobuf:"bytes,13,opt,name=bookmark,proto3" json:"bookmark,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1433,6 +1438,20 @@ func (x *FetchRequest) GetWithHoles() bool {
 	return false
 }
 
+func (x *FetchRequest) GetWholeRequest() []byte {
+	if x != nil {
+		return x.WholeRequest
+	}
+	return nil
+}
+
+func (x *FetchRequest) GetBookmark() string {
+	if x != nil {
+		return x.Bookmark
+	}
+	return ""
+}
+
 type FetchResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Batches []*Batch               `protobuf:"bytes,1,rep,name=batches,proto3" json:"batches,omitempty"`
@@ -1445,8 +1464,15 @@ type FetchResponse struct {
 	// FetchTopic and FetchTopicStream only.
 	TopicId uint64 `protobuf:"varint,5,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
 	// With batches of a topic with keys: its clean offset before the read, and its horizon after it.
-	CleanOffset   *uint64 `protobuf:"varint,6,opt,name=clean_offset,json=cleanOffset,proto3,oneof" json:"clean_offset,omitempty"`
-	Horizon       uint64  `protobuf:"varint,7,opt,name=horizon,proto3" json:"horizon,omitempty"`
+	CleanOffset *uint64 `protobuf:"varint,6,opt,name=clean_offset,json=cleanOffset,proto3,oneof" json:"clean_offset,omitempty"`
+	Horizon     uint64  `protobuf:"varint,7,opt,name=horizon,proto3" json:"horizon,omitempty"`
+	// After whole_request, always present and first: the client's log.v1.ConsumeResponses, each with
+	// gRPC's prefix of five bytes.
+	Responses []byte `protobuf:"bytes,8,opt,name=responses,proto3,oneof" json:"responses,omitempty"`
+	// Where the stream continues after those. Empty: where it continued before.
+	Bookmark string `protobuf:"bytes,9,opt,name=bookmark,proto3" json:"bookmark,omitempty"`
+	// The client's range is complete.
+	IsEnd         bool `protobuf:"varint,10,opt,name=is_end,json=isEnd,proto3" json:"is_end,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1528,6 +1554,27 @@ func (x *FetchResponse) GetHorizon() uint64 {
 		return x.Horizon
 	}
 	return 0
+}
+
+func (x *FetchResponse) GetResponses() []byte {
+	if x != nil {
+		return x.Responses
+	}
+	return nil
+}
+
+func (x *FetchResponse) GetBookmark() string {
+	if x != nil {
+		return x.Bookmark
+	}
+	return ""
+}
+
+func (x *FetchResponse) GetIsEnd() bool {
+	if x != nil {
+		return x.IsEnd
+	}
+	return false
 }
 
 type Batch struct {
@@ -1811,14 +1858,17 @@ type BackupTopic struct {
 	CompactionLagNanos int64  `protobuf:"varint,17,opt,name=compaction_lag_nanos,json=compactionLagNanos,proto3" json:"compaction_lag_nanos,omitempty"`
 	// The settings that Kafka's clients have given, as lines of name=value.
 	KafkaSettings string `protobuf:"bytes,18,opt,name=kafka_settings,json=kafkaSettings,proto3" json:"kafka_settings,omitempty"`
-	// With keys and partitions: a record below this offset may not be the newest of its key in the whole topic.
+	// With partitions: a record below this offset may not be the newest of its key in the whole topic. A topic without keys
+	// has it only with export_version 5.
 	DoubtfulBefore uint64 `protobuf:"varint,19,opt,name=doubtful_before,json=doubtfulBefore,proto3" json:"doubtful_before,omitempty"`
 	// No batch of the backup is larger, in bytes. 0: none exceeds 1 MiB. Any other value needs export_version 5.
 	LargestPart uint32 `protobuf:"varint,20,opt,name=largest_part,json=largestPart,proto3" json:"largest_part,omitempty"`
 	// The last record is the tombstone of an erased key, so it may expire. Only with export_version 5.
 	EndsWithErasedKey bool `protobuf:"varint,21,opt,name=ends_with_erased_key,json=endsWithErasedKey,proto3" json:"ends_with_erased_key,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// A value below this offset may have lost its tombstone in another partition. Only with export_version 5.
+	RevivedBefore uint64 `protobuf:"varint,22,opt,name=revived_before,json=revivedBefore,proto3" json:"revived_before,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *BackupTopic) Reset() {
@@ -1996,6 +2046,13 @@ func (x *BackupTopic) GetEndsWithErasedKey() bool {
 		return x.EndsWithErasedKey
 	}
 	return false
+}
+
+func (x *BackupTopic) GetRevivedBefore() uint64 {
+	if x != nil {
+		return x.RevivedBefore
+	}
+	return 0
 }
 
 type FetchBackupRequest struct {
@@ -2432,7 +2489,10 @@ type ClusterView struct {
 	Format uint32 `protobuf:"varint,15,opt,name=format,proto3" json:"format,omitempty"`
 	// How often a proxy's unary read has had to wait for the bucket, since this node started. While that grows, slow
 	// reads say nothing about the node. Older nodes omit it.
-	BucketWaits   *uint64 `protobuf:"varint,16,opt,name=bucket_waits,json=bucketWaits,proto3,oneof" json:"bucket_waits,omitempty"`
+	BucketWaits *uint64 `protobuf:"varint,16,opt,name=bucket_waits,json=bucketWaits,proto3,oneof" json:"bucket_waits,omitempty"`
+	// This node's release, and the free space of its disk. Older nodes omit both.
+	Version       string  `protobuf:"bytes,17,opt,name=version,proto3" json:"version,omitempty"`
+	DiskFreeBytes *uint64 `protobuf:"varint,18,opt,name=disk_free_bytes,json=diskFreeBytes,proto3,oneof" json:"disk_free_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2575,6 +2635,20 @@ func (x *ClusterView) GetFormat() uint32 {
 func (x *ClusterView) GetBucketWaits() uint64 {
 	if x != nil && x.BucketWaits != nil {
 		return *x.BucketWaits
+	}
+	return 0
+}
+
+func (x *ClusterView) GetVersion() string {
+	if x != nil {
+		return x.Version
+	}
+	return ""
+}
+
+func (x *ClusterView) GetDiskFreeBytes() uint64 {
+	if x != nil && x.DiskFreeBytes != nil {
+		return *x.DiskFreeBytes
 	}
 	return 0
 }
@@ -5110,7 +5184,7 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\x05count\x18\x03 \x01(\rR\x05count\x12\x1c\n" +
 	"\tduplicate\x18\x04 \x01(\bR\tduplicate\x12\x1a\n" +
 	"\bposition\x18\x05 \x01(\x04R\bposition\x12)\n" +
-	"\x05parts\x18\x06 \x03(\v2\x13.node.v1.PartResultR\x05parts\"\xd3\x02\n" +
+	"\x05parts\x18\x06 \x03(\v2\x13.node.v1.PartResultR\x05parts\"\x94\x03\n" +
 	"\fFetchRequest\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12!\n" +
 	"\fmin_position\x18\x02 \x01(\x04R\vminPosition\x12\x1b\n" +
@@ -5125,7 +5199,9 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\btopic_id\x18\n" +
 	" \x01(\x04R\atopicId\x12\x1d\n" +
 	"\n" +
-	"with_holes\x18\v \x01(\bR\twithHoles\"\xf8\x01\n" +
+	"with_holes\x18\v \x01(\bR\twithHoles\x12#\n" +
+	"\rwhole_request\x18\f \x01(\fR\fwholeRequest\x12\x1a\n" +
+	"\bbookmark\x18\r \x01(\tR\bbookmark\"\xdc\x02\n" +
 	"\rFetchResponse\x12(\n" +
 	"\abatches\x18\x01 \x03(\v2\x0e.node.v1.BatchR\abatches\x12\x18\n" +
 	"\avisible\x18\x02 \x01(\x04R\avisible\x12\x16\n" +
@@ -5134,8 +5210,14 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"cluster_id\x18\x04 \x01(\tR\tclusterId\x12\x19\n" +
 	"\btopic_id\x18\x05 \x01(\x04R\atopicId\x12&\n" +
 	"\fclean_offset\x18\x06 \x01(\x04H\x00R\vcleanOffset\x88\x01\x01\x12\x18\n" +
-	"\ahorizon\x18\a \x01(\x04R\ahorizonB\x0f\n" +
-	"\r_clean_offset\"\xa6\x01\n" +
+	"\ahorizon\x18\a \x01(\x04R\ahorizon\x12!\n" +
+	"\tresponses\x18\b \x01(\fH\x01R\tresponses\x88\x01\x01\x12\x1a\n" +
+	"\bbookmark\x18\t \x01(\tR\bbookmark\x12\x15\n" +
+	"\x06is_end\x18\n" +
+	" \x01(\bR\x05isEndB\x0f\n" +
+	"\r_clean_offsetB\f\n" +
+	"\n" +
+	"_responses\"\xa6\x01\n" +
 	"\x05Batch\x12!\n" +
 	"\ffirst_offset\x18\x01 \x01(\x04R\vfirstOffset\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\rR\x05count\x12\x18\n" +
@@ -5158,7 +5240,7 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\x06topics\x18\x04 \x03(\v2\x14.node.v1.BackupTopicR\x06topics\x12\x1c\n" +
 	"\tconsumers\x18\x05 \x03(\fR\tconsumers\x127\n" +
 	"\fdead_letters\x18\x06 \x01(\v2\x14.node.v1.BackupTopicR\vdeadLetters\x12\x12\n" +
-	"\x04hold\x18\a \x01(\x06R\x04hold\"\xa8\x05\n" +
+	"\x04hold\x18\a \x01(\x06R\x04hold\"\xcf\x05\n" +
 	"\vBackupTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x14\n" +
@@ -5184,7 +5266,8 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\x0ekafka_settings\x18\x12 \x01(\tR\rkafkaSettings\x12'\n" +
 	"\x0fdoubtful_before\x18\x13 \x01(\x04R\x0edoubtfulBefore\x12!\n" +
 	"\flargest_part\x18\x14 \x01(\rR\vlargestPart\x12/\n" +
-	"\x14ends_with_erased_key\x18\x15 \x01(\bR\x11endsWithErasedKey\"V\n" +
+	"\x14ends_with_erased_key\x18\x15 \x01(\bR\x11endsWithErasedKey\x12%\n" +
+	"\x0erevived_before\x18\x16 \x01(\x04R\rrevivedBefore\"V\n" +
 	"\x12FetchBackupRequest\x12'\n" +
 	"\x04plan\x18\x01 \x01(\v2\x13.node.v1.BackupPlanR\x04plan\x12\x17\n" +
 	"\await_ms\x18\x02 \x01(\rR\x06waitMs\"y\n" +
@@ -5216,7 +5299,7 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\fheartbeat_ms\x18\x01 \x01(\rR\vheartbeatMs\x12!\n" +
 	"\foffsets_step\x18\x02 \x01(\x04R\voffsetsStep\x12\x1c\n" +
 	"\tpositions\x18\x03 \x01(\bR\tpositions\x12\x1c\n" +
-	"\tprincipal\x18\x04 \x01(\tR\tprincipal\"\xe3\x03\n" +
+	"\tprincipal\x18\x04 \x01(\tR\tprincipal\"\xbe\x04\n" +
 	"\vClusterView\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x12\n" +
@@ -5235,8 +5318,11 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\x15offsets_are_positions\x18\r \x01(\bR\x13offsetsArePositions\x12\x19\n" +
 	"\bdisk_low\x18\x0e \x01(\bR\adiskLow\x12\x16\n" +
 	"\x06format\x18\x0f \x01(\rR\x06format\x12&\n" +
-	"\fbucket_waits\x18\x10 \x01(\x04H\x00R\vbucketWaits\x88\x01\x01B\x0f\n" +
-	"\r_bucket_waits\"G\n" +
+	"\fbucket_waits\x18\x10 \x01(\x04H\x00R\vbucketWaits\x88\x01\x01\x12\x18\n" +
+	"\aversion\x18\x11 \x01(\tR\aversion\x12+\n" +
+	"\x0fdisk_free_bytes\x18\x12 \x01(\x04H\x01R\rdiskFreeBytes\x88\x01\x01B\x0f\n" +
+	"\r_bucket_waitsB\x12\n" +
+	"\x10_disk_free_bytes\"G\n" +
 	"\x04Peer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x19\n" +
 	"\brpc_addr\x18\x02 \x01(\tR\arpcAddr\x12\x14\n" +
