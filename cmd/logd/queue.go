@@ -33,16 +33,21 @@ with workers, WAITING the idle workers, and DEAD all dead letters so far, also r
 LOST counts the jobs that retention has deleted before they were finished. The other columns
 count the jobs in the states that 'logd queue jobs -h' explains.
 
-Each partition has a row, and a worker that waits for all of them counts in each. 'logd queue
-describe' shows the totals.`,
+A queue has one row, with the sums of its PARTITIONS. PAUSED is that of the first. With
+-partitions each has a row, and a worker that waits for all of them counts in each.`,
 		Examples: `queue list
 queue list -topic orders -format json`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			connect := cli.ConnectFlags(fs, env, cli.Sidecar)
 			format := cli.FormatFlag(fs)
 			topic := topicFlag(fs, "list only the queues of this `topic`")
+			showsEachPartition := eachPartitionFlag(fs, format)
 			return func(ctx context.Context, _ []string) error {
-				queues, err := connect.Queues(ctx, *topic)
+				list := connect.WholeQueues
+				if showsEachPartition() {
+					list = connect.Queues
+				}
+				queues, err := list(ctx, *topic)
 				if err != nil {
 					return err
 				}
@@ -350,10 +355,17 @@ func newQueueJSON(q *logv1.Queue) queueJSON {
 
 func writeQueues(w io.Writer, format cli.Format, queues []*logv1.Queue) error {
 	header := []string{"TOPIC", "QUEUE", "LAG", "OLDEST", "IN FLIGHT", "WAITING", "DEAD", "PAUSED", "LOST", "READY", "SCHEDULED", "DELAYED", "BLOCKED", "DEAD NOW"}
+	showsCounts := hasSums(queues)
+	if showsCounts {
+		header = append(header, "PARTITIONS")
+	}
 	return cli.WriteList(w, format, queues, newQueueJSON, header, func(s queueJSON) []any {
 		cells := []any{s.Topic, s.Name, s.Lag, s.oldest(), s.InFlight, s.Waiting, s.Dead, s.Paused, s.Skipped}
 		if s.queueJobsJSON != nil {
 			cells = append(cells, s.Jobs.Ready, s.Jobs.Scheduled, s.Jobs.Delayed, s.Jobs.Blocked, s.Jobs.Dead)
+		}
+		if showsCounts {
+			cells = append(cells, max(s.Partitions, 1))
 		}
 		return cells
 	})

@@ -30,13 +30,15 @@ func TestReadersKeepTheOrderOfAKeyInSeveralPartitions(t *testing.T) {
 		s.pipe(0, s.ok("consume -topic t -format json"), "produce -topic copy -input json")
 		require.Equal(t, "f\n", s.exitsWith(4, "key get -topic copy gone k").stdout)
 	})
+	// A cursor keeps only the order of each key. The key gone has the value a, and one tombstone.
+	requireKeyOrder := func(t *testing.T, lines string) { require.Regexp(t, "^(a\nb|b\na)\nc\n\n?d\n\n{3,5}e\nf\n$", lines) }
 	user.run("a cursor", func(t *testing.T, s shell) {
-		requireOrder(t, s.exitsWith(0, "consume -topic t -cursor c -f -n 2").stdout+s.exitsWith(0, "consume -topic t -cursor c").stdout)
+		requireKeyOrder(t, s.exitsWith(0, "consume -topic t -cursor c -f -n 2").stdout+s.exitsWith(0, "consume -topic t -cursor c").stdout)
 		require.Empty(t, s.ok("consume -topic t -cursor c"))
 	})
 	user.run("batches", func(t *testing.T, _ shell) {
 		var lines, done string
-		for size := 1; size == 1; { // e and f come together, since no other partition has their key any more
+		for !strings.HasSuffix(lines, "f\n") {
 			var batch struct {
 				Records []struct{ Value string }
 				Done    string
@@ -47,12 +49,12 @@ func TestReadersKeepTheOrderOfAKeyInSeveralPartitions(t *testing.T) {
 			for _, r := range batch.Records {
 				lines += r.Value + "\n"
 			}
-			size, done = len(batch.Records), batch.Done
+			done = batch.Done
 		}
-		requireOrder(t, lines)
+		requireKeyOrder(t, lines)
 	})
 	user.run("warnings", func(t *testing.T, s shell) {
-		for _, flags := range []string{"-f -from earliest", "-f -cursor f", "-exclusive -cursor x"} {
+		for _, flags := range []string{"-f -from earliest", "-exclusive -cursor x"} {
 			require.Contains(t, s.exitsWith(0, "consume -topic t -n 1 "+flags).stderr, "no order between partitions")
 		}
 	})

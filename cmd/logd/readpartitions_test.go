@@ -59,7 +59,7 @@ func TestReadingAllPartitions(t *testing.T) {
 	}
 	user.run("lists", func(t *testing.T, s shell) {
 		for query, want := range map[string]string{
-			"n=5": "0a 0b 0c 2d 2e", "n=2": "0a 0b|0c 2d|2e", "n=3&from=1h": "0a 0b 0c|2d 2e", "n=2&order=newest": "0c 0b|0a 2e|2d",
+			"n=5": "0a 0b 0c 2d 2e", "n=2": "0a 0b|0c 2d|2e", "n=3&from=1h": "0a 0b 0c|2d 2e", "n=2&order=newest": "2e 2d|0c 0b|0a",
 			"n=1&from=-1": "0c|2e", "n=1&key=k": "2d|2e", "text=E": "2e", "until=1h": "",
 		} {
 			require.Equal(t, want, pages(t, "t", query), query)
@@ -71,7 +71,7 @@ func TestReadingAllPartitions(t *testing.T) {
 		_, next := listPage(t, c, "changing", "n=3")
 		s.ok("topic set -partitions 5 changing")
 		s.ok("produce -topic changing:4 f")
-		require.Equal(t, "2d 2e 4f", pages(t, "changing", next))
+		require.Equal(t, "2d 2e", pages(t, "changing", next))
 		s.ok("topic delete changing")
 		s.fillPartitions("changing")
 		require.Contains(t, callTopicRoute(t, c, http.MethodGet, "changing/records?"+next), "TOPIC_NOT_FOUND")

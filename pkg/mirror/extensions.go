@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/logd-io/logd/internal/rpc/apiconf"
@@ -46,22 +47,27 @@ func (c *comparison) droppedSetting(p *pair) string {
 		return fmt.Sprintf("topic %q: its copy lacks retain_size, which needs format 3: %s", p.name, upgradeAdvice)
 	}
 	if c.storesExtensions() {
-		return ""
+		return c.droppedQueueSetting(p)
 	}
-	if dropped := c.droppedConsumer(p); dropped != "" {
-		return dropped
-	}
+	return cmp.Or(c.droppedConsumer(p), c.droppedQueueSetting(p), p.droppedCommit())
+}
+
+func (c *comparison) droppedQueueSetting(p *pair) string {
 	for _, q := range p.source.GetQueues() {
 		k, _ := entry.DecodeCopiedConsumer(q.GetHead()) // changesOf reports the error
-		if x := k.Progress.Extension(); x != "" {
-			return fmt.Sprintf("topic %q: the copy of queue %q lacks %s, which needs format 4: %s", p.name, k.Name, x, upgradeAdvice)
+		if x := k.Progress.Extension(); x != "" && int(c.target.GetFormat()) < x.Format() {
+			return fmt.Sprintf("topic %q: the copy of queue %q lacks %s, which needs format %d: %s", p.name, k.Name, x, x.Format(), upgradeAdvice)
 		}
 	}
-	return p.droppedCommit()
+	return ""
 }
 
 // fitQueue removes the settings that the target cannot store. droppedSetting reports them.
 func (c *comparison) fitQueue(k *entry.CopiedConsumer) {
+	if c.target.GetFormat() < entry.Format5 {
+		k.QueueConfig = k.With(record.QueueConfig{}, record.SetsUnique|record.SetsSkipOverlap|record.SetsRateBurst)
+		k.TickEnd = 0
+	}
 	if !c.storesExtensions() {
 		k.QueueConfig = k.With(record.QueueConfig{}, record.SetsRateLimit|record.SetsRatePeriod|record.SetsCron|record.SetsCronZone)
 		k.LastTick = 0

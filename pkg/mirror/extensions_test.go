@@ -39,6 +39,24 @@ func TestACopyIsAppendOnlyFromTheSourcesOffset(t *testing.T) {
 	require.ErrorContains(t, err, "append-only")
 }
 
+func TestATargetInFormat4LosesNoSettingOfAQueueSilently(t *testing.T) {
+	ctx, a, b := twoSites(t)
+	a.produce("in", 2)
+	a.output(a.receive(1)[0].GetReceipt())
+	must(a.queue().Set(ctx, &logv1.QueueSettings{RateLimit: new(uint32(50)), RateBurst: new(uint32(2))}))
+	m := newMirror(a, b)
+	seeInFormat(&m.target, entry.FormatExtended)
+	require.NoError(t, m.run(ctx, &task{isCatchUp: true}))
+	require.Equal(t, []string{`topic "in": the copy of queue "q" lacks rate_burst, which needs format 5: ` + upgradeAdvice}, m.Last().Problems)
+	_, queue, _ := b.state()
+	require.EqualValues(t, 50, queue.RateLimit)
+	require.Zero(t, queue.RateBurst)
+
+	require.Empty(t, mirrorOnce(a, b).Problems)
+	_, queue, _ = b.state()
+	require.EqualValues(t, 2, queue.RateBurst)
+}
+
 func TestATargetInFormat3LosesNoSettingSilently(t *testing.T) {
 	ctx, a, b := twoSites(t)
 	a.produce("audit", 1)

@@ -149,5 +149,6 @@ func (q seenQueue) config() record.QueueConfig {
 		ByKey: s.GetByKey(), Paused: s.GetPaused(), MaxBlocked: s.GetMaxBlocked(), DeadAge: time.Duration(s.GetDeadAgeMs()) * time.Millisecond,
 		Backoff: time.Duration(s.GetBackoffMs()) * time.Millisecond, MaxBackoff: time.Duration(s.GetMaxBackoffMs()) * time.Millisecond,
 		RateLimit: s.GetRateLimit(), RatePeriod: time.Duration(s.GetRatePeriodMs()) * time.Millisecond, Cron: s.GetCron(), CronZone: s.GetCronZone(),
+		Unique: s.GetUnique(), SkipOverlap: s.GetSkipOverlap(), RateBurst: s.GetRateBurst(),
 	}
 }

@@ -40,10 +40,10 @@ func (q *queue) configure(c record.QueueConfig) {
 	if c.Cron != q.config.Cron || c.CronZone != q.config.CronZone {
 		q.lastTick = time.Now().Truncate(time.Second)
 	}
-	if c.RateLimit != q.config.RateLimit || c.RatePeriod != q.config.RatePeriod {
+	if c.RateLimit != q.config.RateLimit || c.RatePeriod != q.config.RatePeriod || c.RateBurst != q.config.RateBurst {
 		q.leasedAt = nil
 	}
-	if q.config.Paused {
+	if q.config.Paused || q.config.SkipOverlap {
 		q.resumedAt = time.Now()
 	}
 	q.config = c
@@ -71,7 +71,7 @@ func (w *world) checkTicks(t *topic, s *seenTopic) {
 		t.append(&item{batch: t.next(), value: got.Value, maxSize: onlyQueueBytes, appendedAt: appendedAt, onlyQueue: q.name, isFromCluster: true})
 	}
 	for _, q := range t.queues {
-		if q.isTicking() && min(time.Since(q.lastTick), time.Since(q.resumedAt), time.Since(w.calmSince)) > 3*tickInterval {
+		if q.isTicking() && !q.config.SkipOverlap && min(time.Since(q.lastTick), time.Since(q.resumedAt), time.Since(w.calmSince)) > 3*tickInterval {
 			w.violation("tick missed", "queue %s/%s has had none since %v", t.name, q.name, q.lastTick)
 		}
 	}
@@ -112,17 +112,18 @@ func (w *world) checkTurn(t *topic, q *queue, j *job) {
 	}
 }
 
-// checkRate notes a lease: "An idle queue saves at most one second's worth, or one job if that is more."
+// checkRate notes a lease: "An idle queue saves up rate_burst jobs: by default one second's worth, or one job if that is more."
 func (w *world) checkRate(t *topic, q *queue) {
 	if q.config.RateLimit == 0 {
 		return
 	}
 	const rounding = 0.01
 	perSecond := float64(q.config.RateLimit) / q.config.RatePeriod.Seconds()
+	burst := cmp.Or(float64(q.config.RateBurst), max(perSecond, 1))
 	w.counts["limited delivery"]++
 	q.leasedAt = append(q.leasedAt, time.Now())
 	for i, at := range q.leasedAt {
-		if n := len(q.leasedAt) - i; float64(n) > max(perSecond, 1)+perSecond*time.Since(at).Seconds()+rounding {
+		if n := len(q.leasedAt) - i; float64(n) > burst+perSecond*time.Since(at).Seconds()+rounding {
 			w.violation("rate exceeded", "queue %s/%s %+v has begun %d leases in %v", t.name, q.name, q.config, n, time.Since(at))
 		}
 	}

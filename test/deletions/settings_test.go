@@ -56,6 +56,9 @@ var (
 		"RatePeriod":  {0, 10 * time.Second},
 		"Cron":        {"", "0 0 1 7 *"}, // virtual time begins in January; see periodicJobs
 		"CronZone":    {"", "Europe/Berlin"},
+		"Unique":      {false},
+		"SkipOverlap": {false, true},
+		"RateBurst":   {0, 1, 5},
 	}
 	retainChoices = choices{
 		"Retain.Age":  {0, time.Minute, 2 * time.Minute, time.Hour},
@@ -179,6 +182,9 @@ func (c change) queueSettings() *logv1.QueueSettings {
 		RatePeriodMs: ifSet(c, "RatePeriod", uint64(v.RatePeriod.Milliseconds())),
 		Cron:         ifSet(c, "Cron", v.Cron),
 		CronZone:     ifSet(c, "CronZone", v.CronZone),
+		Unique:       ifSet(c, "Unique", v.Unique),
+		SkipOverlap:  ifSet(c, "SkipOverlap", v.SkipOverlap),
+		RateBurst:    ifSet(c, "RateBurst", v.RateBurst),
 	}
 }
 

@@ -38,7 +38,8 @@ func routes() []route {
 	const topic, cursor, queue = topicPath, cursorPath, queuePath
 	const get, history = "topic_id linearizable values", "from until order n with_deleted topic_id linearizable values preview with_times"
 	const settings = "retain_age retain_size keep_unfinished keys tombstone_age append_only partitions compaction_lag"
-	const queueSettings = "lease max_attempts max_in_flight by_key paused backoff max_backoff max_blocked dead_age rate_limit rate_period cron cron_zone"
+	const queueSettings = "lease max_attempts max_in_flight by_key paused backoff max_backoff max_blocked dead_age rate_limit rate_period cron cron_zone " +
+		"unique skip_overlap rate_burst"
 	var (
 		records  recordHandler
 		keys     keyHandler
@@ -82,16 +83,16 @@ func routes() []route {
 		{"POST", cursor + "/rewind", "to", "Move a cursor", withBody(cursors.rewind)},
 		{"GET", cursor, "", "Tell where a cursor stands", cursors.describe},
 		{"DELETE", cursor, "", "Delete a cursor", cursors.delete},
-		{"GET", topic + "/cursors", "after n", "List the cursors", cursors.describe},
-		{"GET", "/v1/cursors", "contains after n", "List the cursors of all topics", cursors.describe},
+		{"GET", topic + "/cursors", "after n sum_partitions", "List the cursors", cursors.describe},
+		{"GET", "/v1/cursors", "contains after n sum_partitions", "List the cursors of all topics", cursors.describe},
 		{"POST", queue + "/receive", "wait n worker process values", "Lease records to a worker", withBody(queues.receive)},
 		{"POST", queue + "/ack", "receipts action delay reason n worker process values", "Finish, retry, release, give up or extend", withBody(queues.ack)},
 		{"PUT", queue, queueSettings + " offset", "Create a queue or change its settings", withBody(queues.set)},
 		{"PATCH", queue, queueSettings, "Change a queue's settings", withBody(queues.set)},
 		{"GET", queue, "", "Describe a queue", queues.describe},
 		{"DELETE", queue, "", "Delete a queue", queues.delete},
-		{"GET", topic + "/queues", "after n", "List the queues", queues.describe},
-		{"GET", "/v1/queues", "contains after n", "List the queues of all topics", queues.describe},
+		{"GET", topic + "/queues", "after n sum_partitions", "List the queues", queues.describe},
+		{"GET", "/v1/queues", "contains after n sum_partitions", "List the queues of all topics", queues.describe},
 		{"GET", queue + "/jobs", "state key after after_partition n values preview", "List unfinished and dead jobs", jobs.list},
 		{"GET", queue + "/jobs/{offset}", "values", "Describe a job", jobs.get},
 		{"POST", queue + "/cancel", "offsets key", "Cancel jobs", withBody(jobs.cancel)},

@@ -99,6 +99,7 @@ type Catalog struct {
 	links        []machine.Link
 	nextID       uint64 // summary.NextID, as of the last Wake
 	slots        map[string]*slot
+	laterSlots   int // how many of the slots are partitions other than 0
 	byID         map[uint64]*slot
 	withKeysByID map[uint64]struct{}   // the ids of the topics with keys
 	largestParts map[string]int        // by the bare name; see LargestPart

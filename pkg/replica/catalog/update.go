@@ -69,6 +69,7 @@ func (c *Catalog) Load(m *machine.Machine) {
 	c.wakeAll()
 	c.clearConsumers()
 	clear(c.slots)
+	c.laterSlots = 0
 	clear(c.byID)
 	clear(c.withKeysByID)
 	clear(c.largestParts)
@@ -182,6 +183,7 @@ func (c *Catalog) put(t machine.Topic) {
 	if s == nil {
 		s = new(slot)
 		c.slots[t.Name], c.byID[t.ID] = s, s
+		c.laterSlots += min(partitionOf(t.Name), 1)
 		c.names.ReplaceOrInsert(t.Name)
 		c.bareCalls.noteNewRow(t.Name)
 		c.watches.noteRow(t.Name)
@@ -224,6 +226,7 @@ func (c *Catalog) remove(s *slot) {
 	c.rules.Add(1)
 	t := &s.staged
 	delete(c.slots, t.Name)
+	c.laterSlots -= min(partitionOf(t.Name), 1)
 	delete(c.byID, t.ID)
 	delete(c.largestParts, t.Name) // partition 0 has the bare name, and all partitions go together
 	if t.HasKeys() {
@@ -233,6 +236,7 @@ func (c *Catalog) remove(s *slot) {
 	c.names.Delete(t.Name)
 	c.floors.Move(t.FloorKey(), machine.FloorKey{})
 	c.dropConsumers(t.Name)
+	c.readerWaits.wake(t.Name)
 	s.grew.Fire()
 }
 
@@ -251,6 +255,7 @@ func (c *Catalog) wake() {
 		s.write = 0
 		c.journal.note(s) // a loop that has read the row of Stage may have seen the topic without these records
 		c.watches.noteRow(s.staged.Name)
+		c.readerWaits.wake(s.staged.Name)
 		s.grew.Fire()
 	}
 	c.written = c.written[:0]
@@ -270,5 +275,6 @@ func (c *Catalog) wakeAll() {
 	for _, s := range c.slots {
 		s.grew.Fire()
 	}
+	c.readerWaits.wakeAll()
 	c.changed.Fire()
 }

@@ -31,14 +31,25 @@ const (
 
 	// LargeExtension is a part above MaxBatchBytes. Older nodes could store it, but neither read, back up nor mirror it.
 	LargeExtension Extension = "a record above 1 MiB"
+	// The next three are settings of a queue.
+	uniqueExtension      Extension = "unique"
+	skipOverlapExtension Extension = "skip_overlap"
+	rateBurstExtension   Extension = "rate_burst"
 	// appendTimeExtension is a value that older nodes and mirrors would drop from a topic's Kafka settings.
 	appendTimeExtension Extension = "message.timestamp.type=LogAppendTime"
+	// wholeConditionExtension is a condition that covers all partitions of its topic.
+	wholeConditionExtension Extension = "a condition on a key in all partitions"
 	// TombstonesExtension tells a copy or an import which null values are tombstones, or that the last tombstone may expire.
 	TombstonesExtension Extension = "the tombstones of a compacted Kafka topic"
+	// CheckedCutExtension is a CutCheck, or what a copy or an import must know of the cuts in its source.
+	CheckedCutExtension Extension = "the keys that a trim or a size limit has made doubtful"
 )
 
 // format5Extensions lists the extensions that need format 5. All others need format 4.
-var format5Extensions = []Extension{LargeExtension, appendTimeExtension, TombstonesExtension}
+var format5Extensions = []Extension{
+	LargeExtension, uniqueExtension, skipOverlapExtension, rateBurstExtension, appendTimeExtension,
+	wholeConditionExtension, TombstonesExtension, CheckedCutExtension,
+}
 
 // Format returns the oldest format that has x. For "", that is the format whose layouts the extensions add to.
 func (x Extension) Format() int {
@@ -114,6 +125,12 @@ func consumerNameExtension(c record.Consumer) Extension {
 // Extension returns a feature of p that needs format 4 or 5.
 func (p *Progress) Extension() Extension {
 	switch {
+	case p.Unique:
+		return uniqueExtension
+	case p.SkipOverlap, p.TickEnd != 0:
+		return skipOverlapExtension
+	case p.RateBurst != 0:
+		return rateBurstExtension
 	case !p.Committed.IsZero():
 		return groupExtension
 	case p.RateLimit != 0, p.RatePeriod != 0:
@@ -162,6 +179,8 @@ func (c *TopicChange) Extension() Extension {
 // Extension returns a feature of c that needs format 4 or 5, and the topic that uses it. The switch itself has none.
 func (c Control) Extension() (_ Extension, topic string) {
 	switch {
+	case c.CutChecks() != nil:
+		return CheckedCutExtension, ""
 	case c.Topic != nil:
 		return c.Topic.Extension(), c.Topic.Name
 	case c.Consumer != nil:
@@ -171,7 +190,7 @@ func (c Control) Extension() (_ Extension, topic string) {
 	case c.Mirror != nil:
 		return c.Mirror.extension()
 	}
-	// Cuts and Keep only repeat a configuration that a topic already has. A Swap has CoversPins only after the switch.
+	// Otherwise Cuts and Keep only repeat a configuration that a topic already has. A Swap has CoversPins only after the switch.
 	return "", ""
 }
 
@@ -211,6 +230,8 @@ func partExtension(p *record.Part) (_ Extension, topic string) {
 	case p.Refused:
 	case record.IsLarge(len(p.Records)) && p.Kafka == nil: // the leader refuses a Kafka client's itself, as too large
 		return LargeExtension, p.Topic
+	case p.If != nil && p.If.IsWhole:
+		return wholeConditionExtension, p.Topic
 	case p.Kafka != nil:
 		return kafkaExtension, p.Topic
 	case p.NamesPartition, p.Spread != record.Spread{}:

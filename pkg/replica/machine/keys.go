@@ -23,6 +23,7 @@ type Keys struct {
 	Nulls        manifest.Nulls
 	NullValueEnd record.Offset // no record from here on was appended with a key and a null value
 	ErasedEnd    record.Offset // the offset after a record that was erased while it was the last, or after an erasure's tombstone
+	Expiry       Expiry
 }
 
 func (k *Keys) fields(c *row.Codec) {
@@ -35,6 +36,7 @@ func (k *Keys) fields(c *row.Codec) {
 	row.Message(c, 25, &k.Nulls, (*manifest.Nulls).Fields)
 	row.Int(c, 26, &k.NullValueEnd)
 	row.Int(c, 27, &k.ErasedEnd)
+	row.Message(c, 31, &k.Expiry, (*Expiry).fields)
 }
 
 // IsCleanTo reports whether a pass in the topic's current mode has reached an offset.

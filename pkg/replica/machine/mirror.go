@@ -247,8 +247,13 @@ func (m *Machine) bind(link int, b *entry.Binding, skip bool) Verdict {
 	}
 	m.inheritConfig(t, b)
 	if t.HasKeys() {
+		old := t.Keys.Compaction
 		t.inheritKeys(b.Keys)
+		m.noteExpiry(&t.Keys, old)
 		m.inheritTombstones(t, b.Tombstones)
+	}
+	if s.Format >= entry.Format5 {
+		t.inheritDoubts(b.Keys)
 	}
 	if skip {
 		return Accepted // the skip has happened, and the next binding reports the growth
@@ -358,6 +363,7 @@ func (s *topics) promoteKeys(t *Topic, result *Result) {
 	k.Horizon = min(k.Horizon, t.Next)
 	k.MinHorizon = min(k.MinHorizon, t.Next+1)
 	k.Partition.DoubtfulBefore = min(k.Partition.DoubtfulBefore, t.Next)
+	k.Partition.RevivedBefore = min(k.Partition.RevivedBefore, t.Next)
 	k.Partition.copyIndex = 0 // the next source has other indexes
 	for _, c := range slices.Collect(s.consumersOf(t.Name)) {
 		if c.Clean > k.Clean {

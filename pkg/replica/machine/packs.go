@@ -57,7 +57,9 @@ func (m *Machine) swap(s *manifest.Swap) Verdict {
 			// A trim may have overtaken the task, whose older values would lower the topic's lowest offset again.
 			floor := max(k.Floor, c.Floor)
 			lowest := max(k.Lowest, c.Lowest)
+			old := k.Compaction
 			k.Compaction = c.Compaction
+			m.noteExpiry(k, old)
 			k.Floor, k.Lowest = floor, lowest
 			k.doubtBefore(c.DoubtfulBefore)
 		}

@@ -93,5 +93,6 @@ func (d *doneReader) announce(c *machine.Consumer, topicID uint64) []byte {
 	k := entry.CopiedConsumer{SourceID: topicID, Progress: entry.Progress{Consumer: c.Consumer, Next: c.Run.First, QueueConfig: c.QueueConfig}}
 	k.Run = c.Run
 	k.LastTick = c.LastTick
+	k.TickEnd = c.TickEnd
 	return k.Encode()
 }
