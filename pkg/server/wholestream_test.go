@@ -1,0 +1,36 @@
+package server_test
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/pkg/replica/entry"
+)
+
+func TestAStreamOfAllPartitionsEndsWithItsPermission(t *testing.T) {
+	r := startTopics(t, onlyOrders)
+	require.NoError(t, r.real.CreateTopic(r.ctx, "orders", record.TopicConfig{Partitions: 2}, 0))
+	r.fill("orders:1", "a")
+	stream := call(r.alice.ConsumeStream(r.ctx, &logv1.TopicConsumeRequest{Topic: "orders"})).ok(t)
+	require.EqualValues(t, 1, call(stream.Recv()).ok(t).GetPartition())
+	r.reload(basePolicy + "p, alice, other, consume\n")
+	r.fill("orders:0", "b")
+	requireDenied(t, call(stream.Recv()).err)
+	stream = call(r.alice.ConsumeStream(r.ctx, &logv1.TopicConsumeRequest{Topic: "orders", AllPartitions: &logv1.TopicRange{}})).ok(t)
+	requireDenied(t, call(stream.Recv()).err)
+}
+
+func TestStreamsNeedAPartitionBeforeFormat5(t *testing.T) {
+	t.Parallel()
+	r := startReplicaRig(t, "", func(c *replica.Config) { c.FirstFormat = entry.FormatExtended })
+	require.NoError(t, r.real.CreateTopic(r.ctx, "orders", record.TopicConfig{Partitions: 2}, 0))
+	for _, all := range []*logv1.TopicRange{nil, {}} {
+		stream := call(r.root.ConsumeStream(r.ctx, &logv1.TopicConsumeRequest{Topic: "orders", AllPartitions: all})).ok(t)
+		require.Equal(t, apierr.Partitioned{Topic: "orders", Partitions: 2}, call(stream.Recv()).refusal(t))
+	}
+}
