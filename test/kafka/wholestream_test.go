@@ -82,6 +82,7 @@ func (c *cluster) appendTo(topic string, partition, count, size int) (places []s
 func TestANaiveStreamGoesOnWhenItsTopicGrows(t *testing.T) {
 	t.Parallel()
 	c := start(t, oneNode)
+	c.createTopic("orders", 1)
 	node := c.dialLeader("admin")
 	var want []string
 	for range 12 {
@@ -215,7 +216,8 @@ func TestAProxyResumesAStreamOfAllPartitions(t *testing.T) {
 	for i := range 30 {
 		want = append(want, c.appendTo("orders", i%3, 100, 2000)...)
 		if i == 20 {
-			want = append(want, c.appendTo("orders", 1, 1, 3<<20)...)
+			require.NoError(t, produceBatch(dial(t, c.broker), "orders", sizedBatch(3<<20)))
+			want = append(want, "0:700")
 		}
 	}
 	newestFirst := slices.Clone(want)
@@ -235,7 +237,12 @@ func TestAProxyResumesAStreamOfAllPartitions(t *testing.T) {
 	followers := slices.DeleteFunc(slices.Clone(c.Nodes()), func(n *devcluster.Node) bool { return n == c.Leader() })
 	require.NoError(t, followers[0].Kill())
 	readOn(500)
+	require.NoError(t, followers[0].Revive())
+	require.Eventually(t, func() bool { return followers[0].Agent().View().Ready }, testTimeout, 5*time.Millisecond)
 	require.NoError(t, followers[1].Kill())
 	readOn(len(want))
 	require.Equal(t, [][]string{want, want, newestFirst}, got)
+	later := slices.Concat(c.appendTo("orders", 2, 2, 10), c.appendTo("orders", 0, 2, 10))
+	require.Equal(t, later, streams[0].take(4))
+	require.Equal(t, later, streams[1].take(4))
 }
