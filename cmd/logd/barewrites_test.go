@@ -23,9 +23,8 @@ func TestCommandsNameThePartitionsThatTheyWrite(t *testing.T) {
 	}
 	require.Contains(t, user.ok("key put -topic views ann v"), fmt.Sprint("offset 3 in partition ", ann))
 	require.JSONEq(t, fmt.Sprintf(`{"offset":3,"partition":%d}`, bob), user.ok("key delete -topic views -format json bob"))
-	for _, command := range []string{"produce -expected-offset 0 v", "key put -if-offset 3 ann v"} {
-		require.Contains(t, user.exitsWith(1, command+" -topic views").stderr, "like views:0")
-	}
+	require.Contains(t, user.exitsWith(1, "produce -topic views -expected-offset 0 v").stderr, "like views:0")
+	require.Contains(t, user.exitsWith(1, "key put -topic views -if-offset 3 ann v").stderr, "-if-offset <partition>:<offset>")
 	other := (ann + 1) % 9
 	user.ok(fmt.Sprintf("key put -topic views:%d -if-absent ann elsewhere", other)) // a partition's name sees only that partition
 	user.exitsWith(5, "key put -topic views -if-absent ann v")

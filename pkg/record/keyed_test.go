@@ -87,7 +87,7 @@ func checkAppendKeys(t *testing.T, req []byte) (isAccepted bool) {
 		require.Equal(t, condition, p.If)
 		require.Equal(t, w.Delete, p.Delete)
 		if w.Delete {
-			w.Records = append(w.Records, new(logv1.Record))
+			w.Records = append(w.Records, &logv1.Record{Timestamp: w.Timestamp})
 		}
 		require.Len(t, w.Records, int(p.Count))
 		for n, rec := range w.Records {
@@ -97,7 +97,7 @@ func checkAppendKeys(t *testing.T, req []byte) (isAccepted bool) {
 			var got logv1.Record
 			encoded, _, _ := record.Cut(record.Slice(p.Records, uint64(n), uint64(n+1)))
 			require.NoError(t, proto.Unmarshal(encoded, &got))
-			require.True(t, proto.Equal(rec, &got))
+			require.True(t, proto.Equal(rec, &got), "want %v, got %v from %x", rec, &got, req)
 		}
 		head := record.AppendPartHead(nil, p, len(p.Records))
 		require.True(t, p.Done != nil || len(head) <= record.MaxPartHead+len(p.Topic))

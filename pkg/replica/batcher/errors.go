@@ -89,6 +89,8 @@ type TopicError struct {
 	// For a Conflict, Expected is the offset that the part required, and Next is the offset that it would have got.
 	// For KeyReused, Next is the offset of a record with the request id. For Partitioned, it is the number of partitions.
 	Expected, Next record.Offset
+	// ExpectsKeyOffset says that the part has a condition on the offset of its key's newest record.
+	ExpectsKeyOffset bool
 }
 
 // Refusal returns the error of a verdict on a change; nil if it is accepted.

@@ -143,8 +143,11 @@ func (p *PendingBatch) partResults(outcomes []machine.PartOutcome, base record.O
 			case machine.Moved, machine.NotDelivered, machine.AlreadyDone, machine.Stale, machine.GroupNotEmpty:
 				err = &dispatch.RefusedError{Consumer: parts[from].Done.Consumer, Verdict: o.Verdict}
 			default:
-				err = cmp.Or[error](p.batch.Refusal(from),
-					&TopicError{Topic: parts[o.Cause].Topic, Verdict: o.Verdict, Part: o.Cause, Expected: parts[o.Cause].Expected, Next: o.Offset})
+				cause := &parts[o.Cause]
+				err = cmp.Or[error](p.batch.Refusal(from), &TopicError{
+					Topic: cause.Topic, Verdict: o.Verdict, Part: o.Cause, Expected: cause.Expected, Next: o.Offset,
+					ExpectsKeyOffset: cause.If != nil && cause.If.Expect == record.ExpectOffset,
+				})
 			}
 		}
 		for i := from; i < to && err != nil; i++ {

@@ -19,6 +19,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/dispatch"
+	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/identity"
 	"github.com/logd-io/logd/pkg/replica/machine"
 	"github.com/logd-io/logd/pkg/replica/pack"
@@ -133,7 +134,7 @@ func (e Errors) toAPIError(err error) error {
 		_, err := e.Catalog.Find(topic.Topic)
 		return apierr.KeysDisabled{Topic: topic.Topic, IsMissing: errors.Is(err, catalog.ErrNotFound)}
 	case errors.As(err, &topic) && topic.Verdict == machine.Partitioned:
-		return e.partitioned(topic.Topic)
+		return e.partitionedWrite(topic)
 	case errors.As(err, &bare):
 		return e.partitioned(bare.Topic)
 	case errors.As(err, &topic):
@@ -190,6 +191,19 @@ func (e Errors) toAPIError(err error) error {
 func (e Errors) partitioned(topic string) error {
 	count := max(e.Catalog.Partitions(topic), 2) // the topic may be deleted by now
 	return apierr.Partitioned{Topic: topic, Partitions: uint32(count)}
+}
+
+// partitionedWrite refuses a write that needs one partition, but has the bare name of a topic with several.
+func (e Errors) partitionedWrite(refused *replica.TopicError) error {
+	if !refused.ExpectsKeyOffset || e.Catalog.Format() < entry.Format5 {
+		return e.partitioned(refused.Topic)
+	}
+	// The usual advice, to name a partition, would lead to a condition that misses the key's records in the others.
+	return apierr.Partitioned{
+		Topic: refused.Topic, Partitions: uint32(max(refused.Next, 2)),
+		Why: "the condition does not say in which of them its offset counts: use the key's ETag, -if-offset <partition>:<offset>, " +
+			"Go's IfFound, or partition_offset with partition_id",
+	}
 }
 
 // lookupRefusal translates the leader's failure to look a key up.
