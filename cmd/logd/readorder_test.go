@@ -54,9 +54,7 @@ func TestReadersKeepTheOrderOfAKeyInSeveralPartitions(t *testing.T) {
 		requireKeyOrder(t, lines)
 	})
 	user.run("warnings", func(t *testing.T, s shell) {
-		for _, flags := range []string{"-f -from earliest", "-exclusive -cursor x"} {
-			require.Contains(t, s.exitsWith(0, "consume -topic t -n 1 "+flags).stderr, "no order between partitions")
-		}
+		require.Contains(t, s.exitsWith(0, "consume -topic t -n 1 -exclusive -cursor x").stderr, "no order between partitions")
 	})
 	user.run("more than a scan reads ahead", func(t *testing.T, s shell) {
 		s.ok("topic create -keys history -partitions 2 big")

@@ -176,6 +176,7 @@ func TestACursorStopsAtAValueWhoseTombstoneWasCut(t *testing.T) {
 	t.Parallel()
 	k := startKeyedTopic(t, 2)
 	k.putAll("t:0", 5, "a")
+	k.putAll("t:0", 3, "c") // the cluster cannot tell which of the values before that of key 3 have lost a tombstone
 	other := k.client.Topic("t:1")
 	_, err := other.Key("3").Append(t.Context(), "", &logv1.Record{Value: []byte("b")})
 	require.NoError(t, err)
@@ -193,7 +194,7 @@ func TestACursorStopsAtAValueWhoseTombstoneWasCut(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, k.byCommand("c", 0, &out))
 	requireValues(t, out.String(), 5, func(key int) string {
-		if key == 3 {
+		if key <= 3 {
 			return "^a,c,$"
 		}
 		return "^a,$"
