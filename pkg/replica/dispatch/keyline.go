@@ -129,19 +129,19 @@ func (p *pick) comesFirst(other *partitionJobs, key uint64) (bool, error) {
 	if claimOf(holder) != claimOf(ownHolder) {
 		return claimOf(holder) < claimOf(ownHolder), nil
 	}
-	// The blocked job counts too. It is the older one if the holder has overtaken it by its priority.
-	position, err := p.t.positionOf(other, olderOf(holder, next))
+	position, err := p.t.positionOf(other, rankedJob(holder, next))
 	if err != nil {
 		return false, err
 	}
 	own := p.keys.partition(partitionOf(p.Topic.Name))
-	ownPosition, err := p.t.positionOf(own, olderOf(ownHolder, ownNext))
+	ownPosition, err := p.t.positionOf(own, rankedJob(ownHolder, ownNext))
 	return cmp.Or(cmp.Compare(position, ownPosition), other.number-own.number) < 0, err
 }
 
-// olderOf returns the lower offset of a holder and the job behind it, which may be nil.
-func olderOf(holder, next *jobs.Job) record.Offset {
-	if next == nil {
+// rankedJob returns the job by whose position a line is ordered. That is its holder, unless the holder is scheduled, urgent or
+// redriven: then it may have overtaken the job behind it, which later jobs in other partitions must still wait for.
+func rankedJob(holder, next *jobs.Job) record.Offset {
+	if next == nil || holder.Since == 0 {
 		return holder.Offset
 	}
 	return min(holder.Offset, next.Offset)

@@ -111,6 +111,18 @@ func TestAnUrgentJobLetsNoOtherJobOvertake(t *testing.T) {
 	})
 }
 
+func TestAScheduledJobLetsNoOtherJobOvertake(t *testing.T) {
+	withSharedKeys(t, 2, func(_ *testing.T, l wholeLeader) {
+		l.addDue(0, record.DueAt(time.Now().Add(time.Second)))
+		l.addTo(1, 1, 0)
+		receipts := l.take(all, "1/0", "")
+		advance(time.Second)
+		l.take(all, "")
+		l.report(dispatch.Done, receipts...)
+		l.runInTurn("1/1", "0/1", "0/0")
+	})
+}
+
 func TestAWaitingUrgentJobStarvesNoPartition(t *testing.T) {
 	withSharedKeys(t, 2, func(_ *testing.T, l wholeLeader) {
 		l.addTo(1)
@@ -224,5 +236,19 @@ func TestAnAckThatNamesItsPartitionLeasesNoBusyKey(t *testing.T) {
 		require.NoError(t, f.Err)
 		require.Empty(t, f.Deliveries)
 		l.ackAndTake("0/1", receipts[1])
+	})
+}
+
+func TestPinnedJobsKeepTheirOrder(t *testing.T) {
+	withSharedKeys(t, 2, func(t *testing.T, l wholeLeader) {
+		config := record.TopicConfig{KeepUnfinished: true, RetainSize: 999}
+		l.apply(entry.ChangeTopic(entry.TopicChange{Op: entry.Update, Name: "orders", Config: config, Fields: record.SetsKeepUnfinished | record.SetsRetainSize}))
+		l.apply(entry.ChangeKeep(entry.Keep{Op: entry.BeginFill, Topic: "orders", To: entry.Boundary{Offset: 2}}))
+		l.addTo(1, 0, 0, 1, 0)
+		l.apply(entry.ChangeKeep(entry.Keep{Op: entry.EndFill, Topic: "orders"}))
+		topic, err := l.topics.Find("orders")
+		require.NoError(t, err)
+		require.EqualValues(t, 2, topic.Pins.To)
+		l.runInTurn("1/0", "0/0", "0/1", "1/1", "0/2")
 	})
 }

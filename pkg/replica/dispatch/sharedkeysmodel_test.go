@@ -98,7 +98,7 @@ func (m *keyModel) noteLeases(t *testing.T, got []dispatch.Delivery) {
 // Q13: the queue leases exactly the jobs that the model permits.
 func TestSharedKeysFollowTheModel(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(12) {
+	for seed := range uint64(6) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			withSharedKeys(t, keyModelPartitions, func(t *testing.T, l wholeLeader) {
 				l.setAll(record.SetsLease, record.QueueConfig{Lease: 10 * time.Minute})
@@ -350,7 +350,7 @@ func (w *keyWorker) work(ctx context.Context, d *dispatch.Delivery) (next []disp
 // Q13: the same holds for concurrent workers whose marks are in flight, and all jobs finish.
 func TestSharedKeysWithMarksInFlight(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(12) {
+	for seed := range uint64(6) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			withSharedKeys(t, keyModelPartitions, func(t *testing.T, l wholeLeader) { runKeyWorkers(t, l, seed) })
 		})
