@@ -23,7 +23,7 @@ type wholeQueue struct {
 	inFlight   int               // the sum of the partitions
 	turns      [ordinary + 1]int // the next partition for each priority
 	searches   uint64
-	window     window // of a by_key queue
+	window     queueWindow // of a by_key queue
 }
 
 // partitionQueue is what a wholeQueue knows of one partition. It is zero for a missing row of dead letters.
@@ -56,7 +56,7 @@ func (w *wholeQueue) propose(rc *receiver) (*pick, []record.Mark, error) {
 	if rc.keys != nil {
 		// This follows the refresh, so a later change of what it sees is news.
 		rc.keys.load(rc.t, rc.name)
-		rc.keys.window, rc.keys.windowErr = w.findWindow(rc)
+		rc.keys.window, rc.keys.windowErr = w.window.current(rc)
 	}
 	w.searches++
 	rc.isIsolatedElsewhere = w.hasIsolated(rc)
