@@ -19,7 +19,7 @@ func testListsOfAllPartitions(w fixture) {
 	for query, want := range map[string]string{
 		"?n=7": "abcdefg", "?n=2": "ab|cd|ef|g", "?n=5&order=newest": "gfedc|ba", "?n=2&from=1h": "ab|cd|ef|g", "?until=1h": "",
 		"?n=2&from=-1": "ce|g", "?n=3&until=-1": "abd|f", "?n=2&from=-2&order=newest": "gf|ec|b", "?text=MOV&n=1&order=newest": "e|d|",
-		"?key=moved": "de", "?key=moved&order=newest": "ed", "?key=still&n=1": "f|g", "?key=still&order=newest": "gf", "?key=absent": "",
+		"?key=moved": "de", "?key=moved&order=newest": "ed", "?key=still&n=1": "f|g|", "?key=still&order=newest": "gf", "?key=absent": "",
 		"?n=3&page=1": "dfg|abc", // a link from before format 5
 	} {
 		require.Equal(w, want, s.pages(records, query), query)
@@ -81,6 +81,7 @@ func testTailsOfAllPartitions(w fixture) {
 	resumed.next(`id: .*"value":"a"`)
 
 	s.do("DELETE", topic, "").expect(204)
+	s.put(topic, "").expect(201)
 	s.post(records, "new").expect(200)
 	resumed = s.tail(records, "Last-Event-ID: "+afterB)
 	resumed.next(`event: reset .*TOPIC_NOT_FOUND`)
