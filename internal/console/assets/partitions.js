@@ -34,7 +34,7 @@ export class PartitionScan {
     const isSample = this.isNewest && !page.isInLogOrder;
     this.records = isSample ? await sampleNewest(topic, this.partitions, signal) : [...this.records, ...page.records];
     this.range = isSample ? null : page.rest;
-    this.isByPartition = !page.isInLogOrder && !isSample;
+    this.isOrdered = page.isInLogOrder || isSample;
     this.isDone = !this.range || this.records.length >= pageSize;
   }
 
@@ -47,8 +47,8 @@ export class PartitionScan {
 
   caption() {
     const {query, isFiltered} = this.view, all = `all ${number(this.partitions)} partitions`;
-    const order = this.isByPartition ? 'one partition after another' : `${query.order === 'oldest' ? 'oldest' : 'newest'} first`;
-    return `${isFiltered ? `${number(this.records.length)} found in` : 'The records of'} ${all}, ${order}.`;
+    const order = `, ${query.order === 'oldest' ? 'oldest' : 'newest'} first`;
+    return `${isFiltered ? `${number(this.records.length)} found in` : 'The records of'} ${all}${this.isOrdered ? order : ''}.`;
   }
 
   // page shows the scan. control is the button of one that is not done.
