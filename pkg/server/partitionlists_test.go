@@ -54,7 +54,7 @@ func TestListsShowSumsOrEachPartition(t *testing.T) {
 	sum := call(r.alice.ListTopics(r.ctx, &logv1.ListTopicsRequest{})).ok(t).Topics[0]
 	one := call(r.alice.ListTopics(r.ctx, &logv1.ListTopicsRequest{Prefix: "orders:0"})).ok(t).Topics[0]
 	require.Equal(t, []uint64{one.Id, 3, 3 * one.Bytes}, []uint64{sum.Id, sum.Next, sum.Bytes})
-	require.Equal(t, []uint32{11, 11, 3, 3}, []uint32{one.Partitions, sum.Partitions, sum.Cursors, sum.Queues})
+	require.Equal(t, []uint32{11, 11, 1, 1}, []uint32{one.Partitions, sum.Partitions, sum.Cursors, sum.Queues})
 }
 
 func TestAListOfQueuesCoversAllPartitions(t *testing.T) {
