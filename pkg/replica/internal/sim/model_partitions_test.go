@@ -177,10 +177,13 @@ func piecesOf(p *record.Part) (pieces []record.Part) {
 	}
 	for partition := range count {
 		piece := record.Part{Topic: record.RowName(p.Topic, partition), NamesPartition: true, Due: p.Due}
-		for _, text := range texts(p.Records) {
+		for i, text := range texts(p.Records) {
 			home := int(p.Spread.Keyless)
 			if key := keyOf(text); key != "" {
 				home = record.PartitionOfKey([]byte(key), count)
+			}
+			if home == partition && i == 0 { // a condition is about the first record
+				piece.If = p.If
 			}
 			if home == partition {
 				piece.Count++

@@ -52,6 +52,8 @@ type oracle struct {
 	packs    packHistory
 	consumed consumerHistory
 	counts   counts
+
+	cutStamps cutStamps // after the last control entry
 }
 
 type appliedState struct {
@@ -182,7 +184,8 @@ func (o *oracle) checkApplied(n *simNode, l *raft.Log, m *machine.Machine, outco
 // checkControl gives the model the control entry that m has just applied; mu is held.
 func (o *oracle) checkControl(n *simNode, c entry.Control, m *machine.Machine) {
 	o.traceControl(n, c)
-	o.model.control(o.applied, c)
+	o.model.control(o.applied, o.cutStamps.withoutStale(c, o.model))
+	o.cutStamps = cutStampsOf(m)
 	o.traceDeletions()
 	switch {
 	case c.Swap != nil:
