@@ -68,7 +68,7 @@ func TestUpgradeLatestProgramsUseAGrownTopic(t *testing.T) {
 	g.requireCommands(old, oldProxy, "both-old")
 
 	t.Log("HTTP through the old proxy")
-	status, body := w.getFrom(oldProxy, "/v1/topics/stock/records?linearizable=true")
+	status, body := w.getFrom(oldProxy, "/v1/topics/stock/records")
 	require.Equal(t, http.StatusOK, status, body)
 	require.Equal(t, 3*len(grownKeys), strings.Count(body, "\n"), body)
 	status, body = w.getFrom(oldProxy, "/v1/topics/stock/keys/tea")

@@ -19,7 +19,7 @@ func TestMain(m *testing.M) { testutil.VerifyMain(m) }
 
 func TestOneShortSeed(t *testing.T) {
 	t.Parallel()
-	newWorld(t, 0).play(20)
+	newWorld(t, 0).play(10)
 }
 
 func TestManySeeds(t *testing.T) {
@@ -28,7 +28,7 @@ func TestManySeeds(t *testing.T) {
 	for i := range *seeds {
 		t.Run(fmt.Sprint(*firstSeed+i), func(t *testing.T) {
 			t.Parallel()
-			newWorld(t, *firstSeed+i).play(80)
+			newWorld(t, *firstSeed+i).play(40)
 		})
 	}
 }

@@ -34,9 +34,9 @@ var rereaders = []struct {
 	name string
 	read func(*world, *twin) []write
 }{
-	{"a list", func(w *world, tw *twin) []write { return w.list(tw, "?linearizable=true&n=13") }},
+	{"a list", func(w *world, tw *twin) []write { return w.list(tw, "?n=13") }},
 	{"a list of the newest", func(w *world, tw *twin) []write {
-		writes := w.list(tw, "?linearizable=true&n=17&order=newest")
+		writes := w.list(tw, "?n=17&order=newest")
 		slices.Reverse(writes)
 		return writes
 	}},

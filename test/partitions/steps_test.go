@@ -202,6 +202,7 @@ func (w *world) compact() {
 		require.NoError(w.t, w.client.WaitErased(ctx, e.ID))
 	}
 	w.setCompactionLag(noCompaction)
+	require.Len(w.t, w.scan(w.twins[0]), len(w.model.written), "with one partition, compaction leaves one record of each key")
 }
 
 func (w *world) setCompactionLag(lag time.Duration) {

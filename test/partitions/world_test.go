@@ -70,7 +70,7 @@ func newWorld(t *testing.T, seed uint64) *world {
 	t.Cleanup(func() {
 		w.kafka.Close()
 		w.http.CloseIdleConnections()
-		if t.Failed() {
+		if t.Failed() || testing.Verbose() {
 			w.report(seed)
 		}
 	})
@@ -104,7 +104,7 @@ func (w *world) report(seed uint64) {
 }
 
 func (w *world) logf(format string, args ...any) {
-	w.steps = append(w.steps, fmt.Sprintf(format, args...))
+	w.steps = append(w.steps, time.Now().Format("15:04:05.000 ")+fmt.Sprintf(format, args...))
 }
 
 func keyName(i int) string { return fmt.Sprint("k", i) }
