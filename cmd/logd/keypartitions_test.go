@@ -27,7 +27,7 @@ func TestKeyCommandsCoverAllPartitions(t *testing.T) {
 	user.ok("key delete -topic t:0 eve")
 	check("ann\nbob\n")
 	require.Equal(t, "0:0\tb\n1:0\tnew\n", user.exitsWith(4, "key get -offsets -topic t bob eve ann").stdout)
-	require.Contains(t, user.exitsWith(1, "key delete -if-exists -topic t ann").stderr, "t:0")
+	user.exitsWith(5, "key delete -if-exists -topic t nobody")
 	admin.ok("key delete -topic t ann")
 	require.Equal(t, "eve\n", user.ok("key list -topic t:2"))
 	require.Empty(t, user.ok("key list -topic t:1"))

@@ -61,8 +61,8 @@ type TopicSettings struct {
 	// adds the headers logd-writer and logd-salt to each new record. A call that clears it must set nothing else.
 	AppendOnly *bool
 
-	// Partitions is how many partitions the topic has, up to 1,000. The count can only grow. With several, a call that reads or
-	// appends must name one, like orders:1, or it fails with PARTITIONED. RetainSize applies to each.
+	// Partitions is how many partitions the topic has, up to 1,000. The count can only grow. With several, a call with an offset
+	// must name one, like orders:1, or it fails with PARTITIONED. RetainSize applies to each.
 	Partitions *uint32
 	// CompactionLag is how long compaction spares a record, in whole seconds. An erasure does not wait for it.
 	CompactionLag *time.Duration
