@@ -185,10 +185,8 @@ func (w *world) fetchKafka(topic string, count int) (records []*kgo.Record) {
 	return records
 }
 
-func (w *world) getFromProxy(path string) (status int, body string) { return w.getFrom(w.proxy, path) }
-
-func (w *world) getFrom(proxy *harness.Proxy, path string) (status int, body string) {
-	req, err := http.NewRequestWithContext(w.ctx, http.MethodGet, "http://"+proxy.Addr+path, nil)
+func (w *world) getFromProxy(path string) (status int, body string) {
+	req, err := http.NewRequestWithContext(w.ctx, http.MethodGet, "http://"+w.proxy.Addr+path, nil)
 	require.NoError(w.t, err)
 	resp, err := testutil.OneShot().Do(req)
 	require.NoError(w.t, err)

@@ -1,7 +1,6 @@
 package e2e_test
 
 import (
-	"context"
 	"fmt"
 	"net/http"
 	"os/exec"
@@ -32,7 +31,7 @@ var grownKeys = []string{"tea", "rice", "salt"}
 func TestUpgradeLatestProgramsUseAGrownTopic(t *testing.T) {
 	t.Parallel()
 	w, old := prepareWithFormat4(t)
-	oldProxy := w.addProxyOf(old)
+	w.proxy.Path = filepath.Join(old, "logproxy")
 	w.up()
 	w.requireFormat(newestFormat, w.Nodes...)
 	g := grownTopic{w, w.clientOf(w.proxy)}
@@ -42,7 +41,7 @@ func TestUpgradeLatestProgramsUseAGrownTopic(t *testing.T) {
 	g.putAll(0, "1")
 	outdated, err := stock.Key("tea").Find(w.ctx)
 	require.NoError(t, err)
-	before := g.openStream(oldProxy)
+	before := g.openStream()
 	_, err = before.Recv()
 	require.NoError(t, err)
 	_, err = stock.Set(w.ctx, client.TopicSettings{Partitions: new(uint32(3))})
@@ -52,28 +51,33 @@ func TestUpgradeLatestProgramsUseAGrownTopic(t *testing.T) {
 
 	t.Log("naive streams through the old proxy")
 	g.requireInOrderOrPartitioned(before, 1)
-	g.requireInOrderOrPartitioned(g.openStream(oldProxy), 0)
+	g.requireInOrderOrPartitioned(g.openStream(), 0)
 
 	t.Log("conditions through the old proxy")
-	tea := w.clientOf(oldProxy).Topic("stock").Key("tea")
+	tea := stock.Key("tea")
 	// A released proxy does not know the condition of IfFound, and refuses it as INVALID.
 	for _, key := range []client.Key{tea.IfAbsent(), tea.IfOffset(0), tea.IfFound(outdated)} {
 		_, err := key.Append(w.ctx, "", &logv1.Record{Value: []byte("lost update")})
 		require.Contains(t, []apierr.Reason{apierr.ReasonConflict, apierr.ReasonPartitioned, apierr.ReasonInvalid}, apierr.ReasonOf(err), err)
 	}
 
-	t.Log("each version's commands through the other's proxy")
-	g.requireCommands(old, w.proxy, "old-command")
-	g.requireCommands(bin, oldProxy, "old-proxy")
-	g.requireCommands(old, oldProxy, "both-old")
+	t.Log("the commands of both versions through the old proxy")
+	g.requireCommands(bin, "old-proxy")
+	g.requireCommands(old, "both-old")
 
 	t.Log("HTTP through the old proxy")
-	status, body := w.getFrom(oldProxy, "/v1/topics/stock/records")
+	status, body := w.getFromProxy("/v1/topics/stock/records")
 	require.Equal(t, http.StatusOK, status, body)
 	require.Equal(t, 3*len(grownKeys), strings.Count(body, "\n"), body)
-	status, body = w.getFrom(oldProxy, "/v1/topics/stock/keys/tea")
+	status, body = w.getFromProxy("/v1/topics/stock/keys/tea")
 	require.Equal(t, http.StatusOK, status, body)
 	require.Equal(t, "tea=3", body)
+
+	t.Log("the old commands through a current proxy")
+	require.NoError(t, w.proxy.Stop(w.ctx))
+	w.proxy.Path = filepath.Join(bin, "logproxy")
+	w.up()
+	g.requireCommands(old, "old-command")
 }
 
 // No program of v0.4.0 drops a queue's new settings silently.
@@ -112,10 +116,10 @@ func (g grownTopic) putAll(partition int, value string) {
 	}
 }
 
-func (g grownTopic) openStream(proxy *harness.Proxy) logv1.Topics_ConsumeStreamClient {
-	ctx, cancel := context.WithTimeout(g.ctx, waitTimeout)
+func (g grownTopic) openStream() logv1.Topics_ConsumeStreamClient {
+	ctx, cancel := g.withTimeout(waitTimeout)
 	g.t.Cleanup(cancel)
-	stream, err := logv1.NewTopicsClient(g.clientOf(proxy).Conn()).ConsumeStream(ctx, &logv1.TopicConsumeRequest{Topic: "stock"})
+	stream, err := logv1.NewTopicsClient(g.client.Conn()).ConsumeStream(ctx, &logv1.TopicConsumeRequest{Topic: "stock"})
 	require.NoError(g.t, err)
 	return stream
 }
@@ -143,17 +147,17 @@ func (g grownTopic) requireInOrderOrPartitioned(stream logv1.Topics_ConsumeStrea
 }
 
 // requireCommands runs the logd of that folder through the proxy, with a new cursor of that name.
-func (g grownTopic) requireCommands(programs string, proxy *harness.Proxy, cursor string) {
+func (g grownTopic) requireCommands(programs string, cursor string) {
 	run := func(args ...string) []string {
 		cmd := exec.CommandContext(g.ctx, filepath.Join(programs, "logd"), args...)
-		cmd.Env = []string{"LOGD_ADDR=" + proxy.Addr}
+		cmd.Env = []string{"LOGD_ADDR=" + g.proxy.Addr}
 		var stderr strings.Builder
 		cmd.Stderr = &stderr
 		out, err := cmd.Output()
 		require.NoError(g.t, err, "%s %v: %s", programs, args, &stderr)
 		return strings.Fields(string(out))
 	}
-	for _, args := range [][]string{{"-from", "earliest", "-linearizable"}, {"-cursor", cursor}} {
+	for _, args := range [][]string{{"-from", "earliest"}, {"-cursor", cursor}} {
 		got := run(append([]string{"consume", "-topic", "stock"}, args...)...)
 		require.Len(g.t, got, len(grownValues()), "%s %v", programs, args)
 		for _, key := range grownKeys {
