@@ -29,7 +29,6 @@ func TestAQueuesRateAndCron(t *testing.T) {
 }
 
 func TestAQueuesUniqueSkipOverlapAndRateBurst(t *testing.T) {
-	t.Parallel()
 	_, user, _ := oneNode(t)
 	user.ok("topic create -keys history t")
 	require.Regexp(t, `Unique: true\s+Rate Burst: 3\s+Skip Overlap: true`, user.ok("queue create -topic t -unique -skip-overlap -rate-burst 3 q"))
