@@ -56,7 +56,7 @@ var (
 		"RatePeriod":  {0, 10 * time.Second},
 		"Cron":        {"", "0 0 1 7 *"}, // virtual time begins in January; see periodicJobs
 		"CronZone":    {"", "Europe/Berlin"},
-		"Unique":      {false},
+		"Unique":      {false, true},
 		"SkipOverlap": {false, true},
 		"RateBurst":   {0, 1, 5},
 	}

@@ -370,6 +370,11 @@ func periodicJobs(w *world, t *topic, _ func() bool) {
 			w.sleep(10 * time.Second)
 			w.setQueue(t, q.name, change{"Paused": false})
 		},
+		func() {
+			w.setQueue(t, q.name, change{"SkipOverlap": true, "RateBurst": 2})
+			w.sleep(10 * time.Second)
+			w.setQueue(t, q.name, change{"SkipOverlap": false})
+		},
 	}
 	for _, i := range w.rand.Perm(len(events)) {
 		w.work(t, q, pick(w, ack, giveUp), ack)

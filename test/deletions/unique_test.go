@@ -30,11 +30,25 @@ func (w *world) addUnique(t *topic, key string) {
 		}
 		return expect(expect(err, apierr.ReasonConflict), apierr.ReasonNotSent) // the index may be incomplete
 	}, func() {
-		if time.Since(now) == 0 && len(t.history(key)) > 0 { // otherwise the key may have expired meanwhile
+		if time.Since(now) == 0 && len(t.history(key)) > 0 && !t.isFreedByQueues(key) { // otherwise the key may have expired meanwhile
 			w.violation("repeated", "%s of %s has a second unique job", key, t.name)
 		}
 		t.append(&item{batch: t.next(), key: key, value: j.Record.Value, appendedAt: now})
 	})
+}
+
+// isFreedByQueues reports whether the setting unique lets a key that has a record take a new job: its newest job has ended in
+// every queue.
+func (t *topic) isFreedByQueues(key string) bool {
+	newest := slices.Max(t.history(key))
+	isUnique := false
+	for _, q := range t.queues {
+		if j := q.jobs[newest]; j != nil && j.diedAt.IsZero() {
+			return false
+		}
+		isUnique = isUnique || q.config.Unique
+	}
+	return isUnique
 }
 
 // finishUnique finishes a job and frees its key in one step. That "never ends a newer job of the key": if there is a newer
@@ -94,6 +108,7 @@ func (m *model) mayBeOutdated(t *topic, l *letter) bool {
 }
 
 // uniqueJobs writes a key again while its unique job is unfinished. The worker then finishes both jobs, one after the other.
+// At last the setting unique lets a plain ack free the key.
 func uniqueJobs(w *world, t *topic, detour func() bool) {
 	w.setTopic(t, change{"Keys": record.KeysHistory})
 	q := w.newQueue(t, nil, 0)
@@ -106,6 +121,10 @@ func uniqueJobs(w *world, t *topic, detour func() bool) {
 		return
 	}
 	w.work(t, q, freeKey)
+	w.addUnique(t, keys[0])
+	w.setQueue(t, q.name, change{"Unique": true})
+	w.addUnique(t, keys[0])
+	w.work(t, q, ack)
 	w.addUnique(t, keys[0])
 }
 
