@@ -81,6 +81,10 @@ func (b *backend) step(ctx context.Context, call func() error) error {
 func (b *backend) stream(ctx context.Context, method string, req []byte, sink inproc.Sink) (metadata.MD, error) {
 	b.memory.holdResponse(nil)
 	trailer, err := b.api.cfg.Services.Stream(ctx, method, inproc.Single(req), sink)
+	// A page of all partitions makes no other call, so only its stream knows what the client has seen.
+	if position := trailer[record.MetadataPosition]; position != nil {
+		b.position = position
+	}
 	return trailer, withCancelReason(ctx, err)
 }
 
