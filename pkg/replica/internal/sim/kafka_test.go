@@ -254,4 +254,7 @@ func (c *kafkaClient) sendFromOldEpoch(n *simNode, s *kafkaStream) {
 	if n, res, ok := c.sendOne(c.batchOf(n, k.parts...), k); ok && !errors.As(res.Err, new(*replica.FencedError)) {
 		c.violateUnlessRecreated(n, s, "gives %+v to the epoch before", res)
 	}
+	if s.topic != c.o.topicNamed(s.partition) {
+		c.beginEpoch(s) // a new topic accepts that batch, and would take the next one with its sequence for a duplicate
+	}
 }

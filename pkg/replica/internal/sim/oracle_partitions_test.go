@@ -262,7 +262,8 @@ func (o *oracle) checkKeyOrder(n *simNode, token record.Mark, cursors []*simCons
 			// Within a window, the tombstones of one key come in any order.
 			areTombstones := delivered.isTombstone && c.topic.records[offset].isTombstone
 			if delivered.isIndexed && c.topic.records[offset].position < delivered.position && !isPassed && !areTombstones {
-				o.violateLocked(ruleKeyOrder, "%s delivers %s before %s, which has the same key and is older", n.id, in, older)
+				o.violateLocked(ruleKeyOrder, "%s delivers %s before %s, which has the same key and is older: %+v and %+v",
+					n.id, in, older, *delivered, c.topic.records[offset])
 			}
 		}
 	}
