@@ -22,6 +22,7 @@ type Visibility struct {
 	partition   Partition
 	erased      Erasures
 	lastErasure uint64 // the index of the newest entry that has erased records of any topic
+	files       filesVersion
 
 	// These two are set only for a reader of older files. See InOlderFiles.
 	erasedEarlier Erasures
@@ -45,7 +46,7 @@ func Stored(id uint64) Partition { return Partition{ID: id, Next: math.MaxUint64
 
 // Visibility returns the visibility of a partition in the files that m names, and in the log that follows them.
 func (m *Manifest) Visibility(p Partition) Visibility {
-	return Visibility{partition: p, erased: m.Erasures, lastErasure: m.Urgent}
+	return Visibility{partition: p, erased: m.Erasures, lastErasure: m.Urgent, files: filesVersion{m.Last, len(m.Runs)}}
 }
 
 // Visibility returns what the batches that r retains show. topic is the id of the partition that r belongs to.
@@ -134,7 +135,18 @@ func (v Visibility) IsSparse() bool { return v.partition.Through > 0 }
 // A cache takes it before it reads: a later one could make a value look current that was erased during the read.
 func (v Visibility) Version() Version {
 	p := v.partition
-	return Version{id: p.ID, floor: p.Floor, firstPin: p.FirstPin, through: p.Through, clean: p.Clean, lastErasure: v.lastErasure, nullsSince: p.Nulls.Since}
+	version := Version{id: p.ID, floor: p.Floor, firstPin: p.FirstPin, through: p.Through, clean: p.Clean, lastErasure: v.lastErasure, nullsSince: p.Nulls.Since}
+	if v.IsSparse() {
+		// A pass raises Through at its first swap, and removes further records with each of the others.
+		version.files = v.files
+	}
+	return version
+}
+
+// filesVersion changes with each swap that replaces a run. Such a swap writes a new file, or leaves fewer runs.
+type filesVersion struct {
+	last Number
+	runs int
 }
 
 // Version is the result of Visibility.Version. Compare two with ==. No partition has the zero value.
@@ -142,4 +154,5 @@ type Version struct {
 	id, lastErasure, nullsSince uint64
 	floor                       record.Position
 	firstPin, through, clean    record.Offset
+	files                       filesVersion
 }

@@ -76,3 +76,18 @@ func TestAVersionChangesWithAllButAnAppend(t *testing.T) {
 	require.True(t, m.Erase(&manifest.Erase{Topic: 1, Ranges: []manifest.Range{{From: 0, To: 1}}}, 5, 9))
 	require.NotEqual(t, before, m.Visibility(manifest.Partition{ID: 1}).Version())
 }
+
+// A window knows only the keys of the records that the packs still have. If a cursor's cache kept a record that compaction has
+// removed, the cursor could deliver it before an older one of its key.
+func TestAVersionChangesWithEachSwapOfACompaction(t *testing.T) {
+	plain := manifest.Partition{ID: 1}
+	compacted := manifest.Partition{ID: 2, Through: 9}
+	before := manifest.Manifest{Runs: make(manifest.Runs, 2)}
+	withNewFile := before
+	withNewFile.Last.Term++
+	withoutRun := manifest.Manifest{Runs: before.Runs[:1]}
+	for _, after := range []manifest.Manifest{withNewFile, withoutRun} {
+		require.NotEqual(t, before.Visibility(compacted).Version(), after.Visibility(compacted).Version())
+		require.Equal(t, before.Visibility(plain).Version(), after.Visibility(plain).Version())
+	}
+}
