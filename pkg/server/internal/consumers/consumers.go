@@ -117,6 +117,11 @@ func (s *Service) sumAt(all []*machine.Consumer, topic string, now time.Time) (s
 			failure = cmp.Or(failure, err)
 		}
 		sum.partitions = append(sum.partitions, state)
+		if c.Paused && !sum.Paused { // otherwise nothing would show why some jobs do not run
+			paused := *sum.Consumer
+			paused.Paused = true
+			sum.Consumer = &paused
+		}
 		sum.Owned = sum.Owned || state.Owned
 		sum.InFlight += state.InFlight
 		sum.Waiting += state.Waiting
