@@ -10,6 +10,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/server"
 )
 
 func TestAStreamOfAllPartitionsEndsWithItsPermission(t *testing.T) {
@@ -33,4 +34,17 @@ func TestStreamsNeedAPartitionBeforeFormat5(t *testing.T) {
 		stream := call(r.root.ConsumeStream(r.ctx, &logv1.TopicConsumeRequest{Topic: "orders", AllPartitions: all})).ok(t)
 		require.Equal(t, apierr.Partitioned{Topic: "orders", Partitions: 2}, call(stream.Recv()).refusal(t))
 	}
+}
+
+func TestIdleStreamsPayForTheirPartitions(t *testing.T) {
+	r := startTopics(t, onlyOrders, func(c *server.Config) { c.MemoryBytes = 32 * mib })
+	require.NoError(t, r.real.CreateTopic(r.ctx, "orders", record.TopicConfig{Partitions: record.MaxPartitions}, 0))
+	var err error
+	streams := 0
+	for ; err == nil && streams < 40; streams++ { // each takes about 1 MiB
+		stream := call(r.alice.ConsumeStream(r.ctx, &logv1.TopicConsumeRequest{Topic: "orders", AllPartitions: &logv1.TopicRange{}})).ok(t)
+		_, err = stream.Recv()
+	}
+	require.Equal(t, apierr.ReasonOverloaded, apierr.ReasonOf(err))
+	require.Greater(t, streams, 5)
 }

@@ -24,6 +24,8 @@ const (
 	// Each page decompresses a chunk of each partition, so a topic with more than manyPartitions gets larger pages.
 	manyPartitions = 16
 	largePageBytes = 1 << 20
+	// partitionBytes is what a catalog.Reader keeps of each partition, even while it is idle.
+	partitionBytes = 1 << 10
 
 	// retryPause is the time between two reads that wait for this node to apply an entry, fetch a pack or index keys.
 	retryPause = 10 * time.Millisecond
@@ -39,14 +41,20 @@ type wholeStream struct {
 	out       wholeWriter
 
 	reader      *catalog.Reader
-	partitions  int       // the count that the caller has been told; 0 before the first page
-	restarts    int       // see maxRestarts
-	hasCaughtUp bool      // this node has caught up with the leader since the last page
-	stuckSince  time.Time // when the reads began to wait for this node; zero: they do not
+	idle        membudget.Reservation // for the reader's partitions
+	partitions  int                   // the count that the caller has been told; 0 before the first page
+	restarts    int                   // see maxRestarts
+	hasCaughtUp bool                  // this node has caught up with the leader since the last page
+	stuckSince  time.Time             // when the reads began to wait for this node; zero: they do not
 }
 
 // run returns nil at the end of a range that has one. Otherwise it returns the error for the caller.
 func (w *wholeStream) run(ctx context.Context) error {
+	w.idle = membudget.From(ctx).Reserve(membudget.Calls)
+	defer w.idle.Release()
+	if err := w.idle.Require(w.s.Catalog.Partitions(w.name) * partitionBytes); err != nil {
+		return err
+	}
 	w.query.Patience = pack.NoWait
 	if err := w.newReader(); err != nil {
 		return err
@@ -140,6 +148,7 @@ func (w *wholeStream) sendPage(ctx context.Context) (isAtEnd bool, _ error) {
 	r.memory.Set(max(r.size, size)) // what a slow reader makes the stream hold
 	if id, count := w.reader.Partitions(); count != w.partitions {
 		w.partitions = count
+		w.idle.Set(count * partitionBytes) // a growth does not end a running stream
 		w.out.addStart(id, count)
 	}
 	return len(page) == 0, w.sendBatches(ctx, page)
@@ -203,7 +212,7 @@ func (w *wholeStream) stopBefore(ctx context.Context, page []catalog.PartitionBa
 // awaitRemedy returns nil once another read may succeed after err. Otherwise it returns the error that ends the stream.
 func (w *wholeStream) awaitRemedy(ctx context.Context, err error) error {
 	outside, isOutside := errors.AsType[*commitlog.OutOfRangeError](err)
-	isUnanchored := w.partitions == 0 && w.query.Bookmark == "" && w.query.Offset == 0
+	isUnanchored := w.partitions == 0 && w.query.Bookmark == "" && w.query.Offset == 0 && w.query.Clean == nil
 	switch {
 	case pack.IsPending(err):
 		bounded, cancel := context.WithTimeout(ctx, defaultHeartbeat) // without a request in flight, Done is nil
