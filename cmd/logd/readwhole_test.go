@@ -73,4 +73,11 @@ func TestFollowersReadAllPartitionsInOrder(t *testing.T) {
 	user.ok("topic trim -before 2 t:2")
 	require.Equal(t, apierr.ReasonOutOfRange, apierr.ReasonOf(resume(bookmarks[1])))
 	requireRead("def", resume(bookmarks[2]))
+
+	// A new reader begins with what is left. One that has waited at offset 0 since before the growth has missed records.
+	requireRead("adef", resume(client.Bookmark{}))
+	requireRead("adef", topic.Follow(ctx, 0, note))
+	requireRead("adef", topic.WithID(bookmarks[0].TopicID).Follow(ctx, 0, note))
+	err := topic.FollowPartitions(ctx, client.AtOffset(0), func(_ *uint32, r *logv1.Record) error { return note(r) })
+	require.Equal(t, apierr.ReasonOutOfRange, apierr.ReasonOf(err))
 }

@@ -11,7 +11,7 @@ import (
 )
 
 func FuzzParseBookmark(f *testing.F) {
-	for _, text := range []string{"", "0", "1000", "-1", "1.2", "1.2.3.4", "1.2.3.4.5", "1.2.3.4.5.6", "4294967297"} {
+	for _, text := range []string{"", "0", "1000", "-1", "1.2", "1.2.3.4", "1.2.3.4.5", "1.2.3.4.5.6", "4294967297", "1.2.3.4-last", "-last"} {
 		f.Add(text)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
@@ -25,7 +25,7 @@ func FuzzParseBookmark(f *testing.F) {
 func TestABookmarkSurvivesItsText(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	for i := range 99 {
-		want := scan.Bookmark{Partition: random.Uint32N(record.MaxPartitions)}
+		want := scan.Bookmark{Partition: random.Uint32N(record.MaxPartitions), IsLast: i%2 == 0}
 		if i%3 > 0 {
 			want.Rest = &scan.Span{TopicID: random.Uint64(), First: random.Uint64(), Next: random.Uint64()}
 		}

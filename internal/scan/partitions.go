@@ -71,6 +71,10 @@ func (w *Walk) Read(ctx context.Context, page Page, each func(partition uint32, 
 		if err != nil || hasMore {
 			return err
 		}
+		if w.At.IsLast {
+			w.At = Bookmark{Partition: w.Count}
+			return nil
+		}
 		w.At = Bookmark{Partition: w.At.Partition + 1}
 		if w.IsFinished() {
 			// The topic may have grown, or been replaced, since the last count.
@@ -122,7 +126,12 @@ func (w *Walk) readPartition(ctx context.Context, left *Page, each func(uint32, 
 type Bookmark struct {
 	Partition uint32
 	Rest      *Span // nil: the partition is unread
+	// IsLast ends the walk with this partition, which had all records of a key when the walk began. The key's records in other
+	// partitions are newer than the range, and would come out of order.
+	IsLast bool
 }
+
+const lastSuffix = "-last"
 
 // narrow returns the query for what remains of b's partition.
 func (b Bookmark) narrow(q Query) Query {
@@ -138,8 +147,11 @@ func (b Bookmark) narrow(q Query) Query {
 	return q
 }
 
-// String returns partition[.id.first.next[.clean]].
+// String returns partition[.id.first.next[.clean]][-last].
 func (b Bookmark) String() string {
+	if b.IsLast {
+		return Bookmark{Partition: b.Partition, Rest: b.Rest}.String() + lastSuffix
+	}
 	text := fmt.Sprint(b.Partition)
 	if b.Rest == nil {
 		return text
@@ -154,11 +166,12 @@ func (b Bookmark) String() string {
 // ParseBookmark is the inverse of Bookmark.String.
 func ParseBookmark(text string) (Bookmark, error) {
 	var numbers [5]uint64
-	fields := strings.SplitN(text, ".", len(numbers))
+	place, isLast := strings.CutSuffix(text, lastSuffix)
+	fields := strings.SplitN(place, ".", len(numbers))
 	for i, field := range fields {
 		numbers[i], _ = strconv.ParseUint(field, 10, 64) // a malformed number fails the comparison below
 	}
-	b := Bookmark{Partition: uint32(numbers[0])}
+	b := Bookmark{Partition: uint32(numbers[0]), IsLast: isLast}
 	if len(fields) > 1 {
 		b.Rest = &Span{TopicID: numbers[1], First: numbers[2], Next: numbers[3]}
 	}

@@ -46,7 +46,7 @@ func (w *Walk) SkipToKey(ctx context.Context, count uint32, get func(context.Con
 		return false
 	}
 	w.Query.TopicID = id
-	w.At = Bookmark{Partition: holder}
+	w.At = Bookmark{Partition: holder, IsLast: true}
 	return true
 }
 

@@ -1,9 +1,11 @@
 package scan
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
+	"math"
 	"strings"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -58,6 +60,7 @@ func (w *Whole) Read(ctx context.Context, page Page, each func(partition uint32,
 	}
 	left := page.budget()
 	matcher := w.Query.Filter.Matcher()
+	var eachErr error
 	err := w.stream(ctx, req, func(step Step) error {
 		switch {
 		case step.Response == nil:
@@ -69,14 +72,15 @@ func (w *Whole) Read(ctx context.Context, page Page, each func(partition uint32,
 		if !matcher.Match(step.Response) {
 			return ctx.Err() // no write would notice that the caller has gone
 		}
-		if err := each(step.Partition, step.Response); err != nil {
-			return err
+		eachErr = each(step.Partition, step.Response)
+		if eachErr != nil {
+			return eachErr
 		}
 		left.Records--
 		return nil
 	})
-	// An error after a full page concerns the next page, which meets it again.
-	if errors.Is(err, ErrStop) || left.isFull() {
+	// An error of the stream after a full page concerns the next page, which meets it again.
+	if errors.Is(err, ErrStop) || left.isFull() && eachErr == nil {
 		return nil
 	}
 	return err
@@ -94,9 +98,10 @@ func (w *Whole) request() *logv1.TopicConsumeRequest {
 	req := &logv1.TopicConsumeRequest{TopicId: q.TopicID, WithHoles: true, AllPartitions: &logv1.TopicRange{Bookmark: w.Bookmark, NewestFirst: q.Newest}}
 	switch {
 	case w.Bookmark != "":
-	case q.From.Exact && q.From.Offset > 0:
+	case q.From.Exact:
 		req.Offset = q.From.Offset
-		req.CleanOffset = q.Clean
+		// Without a clean offset, offset 0 would mean the earliest record, and hide a trim. The highest one has no other effect.
+		req.CleanOffset = cmp.Or(q.Clean, new(uint64(math.MaxUint64)))
 	case q.From.FromEnd || !q.From.Time.IsZero():
 		req.AllPartitions.From = point(q.From)
 	}

@@ -68,3 +68,9 @@ func TestAWholeNeverTakesAPartForAll(t *testing.T) {
 		require.Equal(t, test.want, got, name)
 	}
 }
+
+func TestAWholeReportsAFailureAtTheRecordThatFillsItsPage(t *testing.T) {
+	whole := Whole{Source: scripted(nil, &logv1.ConsumeResponse{Bookmark: "A1", Record: &logv1.Record{}})}
+	err := whole.Read(t.Context(), Page{ScanBytes: 1}, func(uint32, []byte) error { return io.ErrShortWrite })
+	require.ErrorIs(t, err, io.ErrShortWrite)
+}

@@ -87,6 +87,7 @@ func (t *Topic) FollowFrom(ctx context.Context, from Bookmark, fn func(*logv1.Re
 	if from.TopicID == 0 {
 		now, err := retry(ctx, canRetryCall, func(ctx context.Context) (*logv1.TopicOffsetsResponse, error) { return t.offsets(ctx, nil) })
 		if _, isPartitioned := scan.AsPartitioned(err); isPartitioned && r.canCoverAllPartitions() {
+			r.isOfFirstPartition = from.Next > 0 // the zero Bookmark continues nothing
 			return followAll(ctx, r.rest(id))
 		}
 		if err != nil {
@@ -105,6 +106,9 @@ func (t *Topic) FollowFrom(ctx context.Context, from Bookmark, fn func(*logv1.Re
 
 // rest returns the query that continues r in all partitions.
 func (r *reading) rest(topicID uint64) scan.Query {
+	if !r.isOfFirstPartition { // it has not begun, so offset 0 means the earliest record
+		return scan.Query{TopicID: topicID}
+	}
 	return scan.Query{TopicID: topicID, From: syntax.Start{Offset: r.next, Exact: true}, Clean: r.clean}
 }
 

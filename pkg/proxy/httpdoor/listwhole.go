@@ -19,6 +19,8 @@ func (h recordHandler) listFirstOfAll(ctx context.Context, x *exchange, sel sele
 		})
 	}
 	if walk.SkipToKey(ctx, refusal.Partitions, get) {
+		// Before format 5, a list has no order between partitions, and its link may reach a proxy that does not know this mark.
+		walk.At.IsLast = x.backend.hasWholeConditions()
 		return h.listWalk(ctx, x, sel, walk)
 	}
 	x.topic = walk.Topic // the search for the key has named the partitions

@@ -19,7 +19,7 @@ func testListsOfAllPartitions(w fixture) {
 	for query, want := range map[string]string{
 		"?n=7": "abcdefg", "?n=2": "ab|cd|ef|g", "?n=5&order=newest": "gfedc|ba", "?n=2&from=1h": "ab|cd|ef|g", "?until=1h": "",
 		"?n=2&from=-1": "ce|g", "?n=3&until=-1": "abd|f", "?n=2&from=-2&order=newest": "gf|ec|b", "?text=MOV&n=1&order=newest": "e|d|",
-		"?key=moved": "de", "?key=moved&order=newest": "ed", "?key=still&n=1": "f|g|", "?key=still&order=newest": "gf", "?key=absent": "",
+		"?key=moved": "de", "?key=moved&order=newest": "ed", "?key=still&n=1": "f|g", "?key=still&order=newest": "gf", "?key=absent": "",
 		"?n=3&page=1": "dfg|abc", // a link from before format 5
 	} {
 		require.Equal(w, want, s.pages(records, query), query)
@@ -38,6 +38,12 @@ func testListsOfAllPartitions(w fixture) {
 	require.Empty(w, last.nextQuery())
 	require.Equal(w, "h", s.pages(records, "?page="+url.QueryEscape(last.header.Get("Logd-Bookmark"))))
 
+	// The key's newest record must not follow its oldest.
+	newest := s.get(records + "?key=still&order=newest&n=1")
+	require.Equal(w, "g", newest.values())
+	s.put(topic+":2/keys/still", "i").expect(200)
+	require.Equal(w, "f|", s.pages(records, newest.nextQuery()))
+
 	s.post(topic+":1/trim?before=2", "").expect(200)
 	s.get(records+first.nextQuery()).expect(416, "OFFSET_OUT_OF_RANGE")
 }
@@ -48,7 +54,7 @@ func testTailsOfAllPartitions(w fixture) {
 	s := w.start()
 	s.post(records, "a").expect(200)
 	tail := s.tail(records + "?from=earliest")
-	tail.next(`id: -1@`)
+	beforeFirst := tail.next(`id: -1@`)
 	beforeGrowth := tail.next(`id: 0@.*"value":"a"`)
 	s.do("PATCH", topic+"?partitions=2", "").expect(200)
 	s.post(topic+":1/records", linesOf("bc"), asLines).expect(200)
@@ -74,11 +80,17 @@ func testTailsOfAllPartitions(w fixture) {
 	resumed.next(`id: .*"value":"e"`)
 	s.get(records+"?from=1", asEvents).expect(409, "PARTITIONED")
 
-	s.post(topic+":1/trim?before=2", "").expect(200)
-	resumed = s.tail(records, "Last-Event-ID: "+afterB)
-	resumed.next(`event: reset .*OFFSET_OUT_OF_RANGE`)
+	resumed = s.tail(records, "Last-Event-ID: "+beforeFirst)
 	resumed.next(`id: \S+ $`)
 	resumed.next(`id: .*"value":"a"`)
+
+	s.post(topic+":1/trim?before=2", "").expect(200)
+	for _, id := range []string{beforeFirst, beforeGrowth, afterB} {
+		resumed = s.tail(records, "Last-Event-ID: "+id)
+		resumed.next(`event: reset .*OFFSET_OUT_OF_RANGE`)
+		resumed.next(`id: \S+ $`)
+		resumed.next(`id: .*"value":"a"`)
+	}
 
 	s.do("DELETE", topic, "").expect(204)
 	s.put(topic, "").expect(201)

@@ -49,6 +49,7 @@ type Query struct {
 	Until *Point
 	// Offset, if not 0, continues a forward reader of partition 0 from before the topic grew. So all records of the other
 	// partitions are due. Clean is that reader's lowest clean offset, if it knows one. They exclude Offsets and From.
+	// With Clean, offset 0 continues a reader too: one that has waited for the topic's first record.
 	Offset record.Offset
 	Clean  *record.Offset
 

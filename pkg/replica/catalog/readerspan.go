@@ -32,6 +32,9 @@ type readerSpan struct {
 	from        *boundSearch
 	until       *boundSearch // nil: the range has no newer end
 	firstOffset record.Offset
+	// isFromOffset says that the reader begins at firstOffset in partition 0, and at offset 0 in the others. A bookmark needs
+	// only firstOffset, since its sums reveal a loss after offset 0.
+	isFromOffset bool
 
 	starts map[int]record.Offset // the first offset of those partitions that do not begin at the reader's position
 	stops  map[int]record.Offset // where the partitions end, in the direction of reading; nil: with their records
@@ -56,6 +59,7 @@ func newBoundSearch(point *Point, known bound) *boundSearch {
 
 func newSpan(q *Query) readerSpan {
 	s := readerSpan{from: newBoundSearch(&q.From, bound{}), firstOffset: q.Offset, starts: q.Offsets}
+	s.isFromOffset = q.Offset > 0 || q.Clean != nil && q.From == Point{}
 	if q.Until != nil {
 		s.until = newBoundSearch(q.Until, bound{})
 	}
@@ -64,7 +68,7 @@ func newSpan(q *Query) readerSpan {
 
 // resumeSpan returns the range of a reader that continues at a bookmark.
 func resumeSpan(q *Query, b *readerBookmark) (readerSpan, error) {
-	s := readerSpan{from: newBoundSearch(nil, b.from), firstOffset: b.firstOffset, starts: q.Offsets}
+	s := readerSpan{from: newBoundSearch(nil, b.from), firstOffset: b.firstOffset, isFromOffset: b.firstOffset > 0, starts: q.Offsets}
 	wantsEnd := q.Until != nil || q.Backward
 	switch {
 	case b.hasUntil == 1 && wantsEnd:
@@ -120,7 +124,7 @@ func (r *Reader) resolveSpan(topics []Topic) error {
 	}
 	s.stops = highs
 	switch {
-	case s.firstOffset > 0:
+	case s.isFromOffset:
 		s.starts = map[int]record.Offset{}
 		for i := range topics {
 			s.starts[partitionOf(topics[i].Name)] = 0
