@@ -39,11 +39,11 @@ func TestABareCursorAndAScanReadThroughAGrowthAndAFailover(t *testing.T) {
 			c.killLeader()
 			_, err = c.log.Topic("orders:3").Produce(ctx, &logv1.Record{Value: []byte("new")})
 			require.NoError(t, err)
-			want = append(want, "new")
 		}
 		return nil
 	}))
-	require.ElementsMatch(t, want, scanned)
+	require.ElementsMatch(t, want, scanned, "a scan ends where the topic ended when it began, as with one partition")
+	want = append(want, "new")
 	readUpTo(len(want))
 	require.ElementsMatch(t, want, read)
 }
