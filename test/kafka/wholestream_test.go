@@ -246,3 +246,40 @@ func TestAProxyResumesAStreamOfAllPartitions(t *testing.T) {
 	require.Equal(t, later, streams[0].take(4))
 	require.Equal(t, later, streams[1].take(4))
 }
+
+// One batch has both doubtful values and sound ones. A stream must deliver every sound one that precedes its refusal.
+func TestAStreamStopsOnlyAtAValueThatMayBeDeleted(t *testing.T) {
+	t.Parallel()
+	c := start(t, oneNode)
+	c.createTopic("stock", 2, "cleanup.policy=compact,delete")
+	write := func(topic string, isDeletion bool, keys ...string) {
+		part := &logv1.TopicRecords{Topic: topic}
+		for _, key := range keys {
+			part.Records = append(part.Records, &logv1.Record{Key: []byte(key), NullValue: isDeletion})
+		}
+		_, err := logv1.NewTopicsClient(c.log.Conn()).ProduceBatch(t.Context(), &logv1.ProduceBatchRequest{Parts: []*logv1.TopicRecords{part}})
+		require.NoError(t, err)
+	}
+	write("stock:0", false, "milk", "rice", "tea", "salt", "milk")
+	write("stock:1", true, "tea")
+	write("stock:1", false, "oil")
+	_, err := c.log.Topic("stock:1").Trim(t.Context(), 1)
+	require.NoError(t, err)
+
+	for _, via := range []*client.Client{c.log, c.dialLeader("admin")} {
+		for _, withBatches := range []bool{false, true} {
+			open := func(span *logv1.TopicRange) *plainStream {
+				return openPlainStream(t, via, &logv1.TopicConsumeRequest{Topic: "stock", AllPartitions: span, WithBatches: withBatches})
+			}
+			oldest := open(&logv1.TopicRange{})
+			require.Equal(t, []string{"0:0"}, oldest.take(1))
+			require.ErrorContains(t, oldest.refusal(), `key "rice", at offset 1 `)
+
+			newest := open(&logv1.TopicRange{NewestFirst: true})
+			require.Equal(t, []string{"1:1", "0:4", "0:3"}, newest.take(3))
+			resumed := open(&logv1.TopicRange{NewestFirst: true, Bookmark: newest.last.GetBookmark()})
+			require.ErrorContains(t, newest.refusal(), `key "tea", at offset 2 `)
+			require.ErrorContains(t, resumed.refusal(), `key "tea", at offset 2 `)
+		}
+	}
+}

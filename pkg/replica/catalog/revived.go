@@ -28,7 +28,14 @@ func (e *RevivedKeyError) Error() string {
 //
 // A reader of a whole topic calls it after each read. It looks up only the keys below that offset, which is 0 in most topics.
 // Its other errors are those of ReadKey with pack.NoWait.
-func (c *Catalog) CheckRevived(id uint64, b *record.Batch) error {
+func (c *Catalog) CheckRevived(id uint64, b *record.Batch) error { return c.checkRevived(id, b, false) }
+
+// CheckRevivedBackward is CheckRevived for a reader that begins with the newest record, so it names the last such record of b.
+func (c *Catalog) CheckRevivedBackward(id uint64, b *record.Batch) error {
+	return c.checkRevived(id, b, true)
+}
+
+func (c *Catalog) checkRevived(id uint64, b *record.Batch, isBackward bool) error {
 	end := c.KeysOf(id).Partition.RevivedBefore
 	if b.First >= end || b.IsHole() {
 		return nil
@@ -41,21 +48,19 @@ func (c *Catalog) CheckRevived(id uint64, b *record.Batch) error {
 	if err != nil {
 		return err
 	}
+	values := valuesBelow(b, end)
+	if isBackward {
+		slices.Reverse(values)
+	}
 	var revived *RevivedKeyError
 	err = c.withScope(c.wholeKeysOf, first.ID, func(k *topicKeys) error {
-		for at, rest := b.First, b.Records; len(rest) > 0 && at < end; at++ {
-			var rec []byte
-			rec, rest, _ = record.Cut(rest)
-			key := record.KeyField(rec)
-			if len(key) == 0 || record.IsTombstone(rec) {
-				continue
-			}
-			rows, err := k.newestOfEach(key, -1)
+		for _, v := range values {
+			rows, err := k.newestOfEach(v.key, -1)
 			if err != nil {
 				return err
 			}
-			if !slices.ContainsFunc(rows, func(r pack.KeyRow) bool { return r.Position > b.PositionOf(at) }) {
-				revived = &RevivedKeyError{first.Name, first.Config.PartitionCount(), partitionOf(own.Name), at, slices.Clone(key)}
+			if !slices.ContainsFunc(rows, func(r pack.KeyRow) bool { return r.Position > b.PositionOf(v.offset) }) {
+				revived = &RevivedKeyError{first.Name, first.Config.PartitionCount(), partitionOf(own.Name), v.offset, slices.Clone(v.key)}
 				break
 			}
 		}
@@ -65,4 +70,22 @@ func (c *Catalog) CheckRevived(id uint64, b *record.Batch) error {
 		return revived
 	}
 	return err
+}
+
+// keyedValue is a record that has a key, and is no tombstone.
+type keyedValue struct {
+	key    []byte
+	offset record.Offset
+}
+
+// valuesBelow returns those of b that lie below an offset, oldest first.
+func valuesBelow(b *record.Batch, end record.Offset) (values []keyedValue) {
+	for at, rest := b.First, b.Records; len(rest) > 0 && at < end; at++ {
+		var rec []byte
+		rec, rest, _ = record.Cut(rest)
+		if key := record.KeyField(rec); len(key) > 0 && !record.IsTombstone(rec) {
+			values = append(values, keyedValue{key, at})
+		}
+	}
+	return values
 }

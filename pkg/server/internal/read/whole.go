@@ -172,11 +172,15 @@ func (w *wholeStream) checkFormat() error {
 
 // sendBatches sends a page, up to a value that may bring a deleted key back.
 func (w *wholeStream) sendBatches(ctx context.Context, page []catalog.PartitionBatch) error {
+	check := w.s.Catalog.CheckRevived
+	if w.query.Backward {
+		check = w.s.Catalog.CheckRevivedBackward
+	}
 	for i := range page {
-		if err := w.s.Catalog.CheckRevived(page[i].PartitionID, &page[i].Batch); err != nil {
+		if err := check(page[i].PartitionID, &page[i].Batch); err != nil {
 			return w.stopBefore(ctx, page, i, err)
 		}
-		if err := w.out.addBatch(ctx, page, i, page[i].Next()); err != nil {
+		if err := w.out.addBatch(ctx, page, i, page[i].First, page[i].Next()); err != nil {
 			return err
 		}
 		w.stuckSince = time.Time{}
@@ -193,8 +197,12 @@ func (w *wholeStream) sendBatches(ctx context.Context, page []catalog.PartitionB
 // stopBefore ends a page at a batch that CheckRevived has refused with err, and returns that. The reader has passed the rest of
 // the page, so another takes its place, in case the check can be repeated.
 func (w *wholeStream) stopBefore(ctx context.Context, page []catalog.PartitionBatch, i int, err error) error {
-	if e, ok := errors.AsType[*catalog.RevivedKeyError](err); ok && !w.query.Backward {
-		if err := w.out.addBatch(ctx, page, i, e.Offset); err != nil {
+	if e, ok := errors.AsType[*catalog.RevivedKeyError](err); ok {
+		from, end := page[i].First, e.Offset
+		if w.query.Backward {
+			from, end = e.Offset+1, page[i].Next()
+		}
+		if err := w.out.addBatch(ctx, page, i, from, end); err != nil {
 			return err
 		}
 	}

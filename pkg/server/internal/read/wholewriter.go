@@ -70,8 +70,8 @@ func (o *wholeWriter) addStart(topicID uint64, partitions int) {
 	}
 }
 
-// addBatch adds the records of page[i] that lie below an offset, in the direction of the stream.
-func (o *wholeWriter) addBatch(ctx context.Context, page []catalog.PartitionBatch, i int, end record.Offset) error {
+// addBatch adds the records of page[i] at the offsets [from, end), in the direction of the stream.
+func (o *wholeWriter) addBatch(ctx context.Context, page []catalog.PartitionBatch, i int, from, end record.Offset) error {
 	b := &page[i]
 	if o.isForProxy() && isLarge(b.Batch) {
 		if refusal := largerecord.Check(largerecord.Limit(ctx), o.call.name, b.First, len(b.Records)); refusal != nil {
@@ -91,6 +91,9 @@ func (o *wholeWriter) addBatch(ctx context.Context, page []catalog.PartitionBatc
 			return err
 		}
 		rest = after
+		if offset < from {
+			continue
+		}
 		if o.isBackward {
 			held = append(held, rec)
 		} else if err := o.addRecord(ctx, page, i, offset, rec); err != nil {
@@ -98,7 +101,7 @@ func (o *wholeWriter) addBatch(ctx context.Context, page []catalog.PartitionBatc
 		}
 	}
 	for n, rec := range slices.Backward(held) {
-		if err := o.addRecord(ctx, page, i, b.First+record.Offset(n), rec); err != nil {
+		if err := o.addRecord(ctx, page, i, from+record.Offset(n), rec); err != nil {
 			return err
 		}
 	}
