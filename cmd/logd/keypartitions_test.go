@@ -46,8 +46,8 @@ func TestKeyListNamesEveryDoubtfulKey(t *testing.T) {
 
 	for _, s := range []shell{user, admin} {
 		got := s.exitsWith(1, "key list -topic t")
-		require.Equal(t, "dan\neve\n", got.stdout)
-		require.Regexp(t, "^doubtful\tt:0\tann\ndoubtful\tt:0,t:1\tbob\ndoubtful\tt:1\tcy\n.*omits 3 ", got.stderr)
+		require.Equal(t, "ann\ndan\neve\n", got.stdout)
+		require.Regexp(t, "^doubtful\tt:0,t:1\tbob\ndoubtful\tt:1\tcy\n.*omits 2 ", got.stderr)
 	}
 	require.Contains(t, user.exitsWith(1, "key list -format json -topic t").stderr, `{"key":{"text":"bob"},"partitions":[0,1]}`)
 	require.Contains(t, user.exitsWith(1, "key get -topic t bob").stderr, "in t:1")

@@ -23,7 +23,7 @@ func topicTrimCommand() cli.Command {
 queues have not finished. The others keep their offsets. On a terminal, the command asks first.
 
 A key can have records in several partitions. If a trim deletes its newest record and leaves an
-older value elsewhere, that value and those before it become doubtful; see 'logd key list -h'.
+older value elsewhere, that value becomes doubtful; see 'logd key list -h'.
 
 The nodes free the space when at least half of a file is deleted. 'logd erase -wait' frees all
 of it, and leaves none of the records on any member's disk.` + manageHelp,
@@ -62,8 +62,8 @@ func (c topicCall) trim(ctx context.Context, args []string, before string, ask b
 	}
 	hasPartitionedKeys := t.GetPartitions() > 1 && t.GetKeys() != logv1.KeyMode_KEY_MODE_UNSPECIFIED
 	if hasPartitionedKeys && offset > t.GetLowest() {
-		warnf(c.env)("if this trim deletes a key's newest record and another partition has an older value, that value and those before it "+
-			"become doubtful. Reading them by the name %[1]s then gets PARTITIONED, until you write or delete their keys again. If the record "+
+		warnf(c.env)("if this trim deletes a key's newest record and another partition has an older value, that value "+
+			"becomes doubtful. Reading it by the name %[1]s then gets PARTITIONED, until you write or delete its key again. If the record "+
 			"is a tombstone, that also stops streams and cursors. 'logd key list -topic %[1]s' names such keys", record.BaseTopic(t.GetName()))
 	}
 	mayDeletePinned := offset > 0 && t.GetKeepUnfinished() // pinned jobs lie below the lowest offset

@@ -39,7 +39,7 @@ func (m *model) hasUncheckedCuts(t *topic) bool {
 }
 
 // hasOutdatedFrom reports whether t has had a value, at an offset or later, whose key has lost a later record in another
-// partition. That value "and those before it" may be doubtful.
+// partition. In a restored cluster, the values before it are doubtful too.
 func (m *model) hasOutdatedFrom(t *topic, offset uint64) bool {
 	return slices.ContainsFunc(t.records[offset:], func(v *item) bool {
 		wasValue := !v.isTombstone || !v.changedAt.IsZero()

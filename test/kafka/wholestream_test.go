@@ -272,8 +272,8 @@ func TestAStreamStopsOnlyAtAValueThatMayBeDeleted(t *testing.T) {
 				return openPlainStream(t, via, &logv1.TopicConsumeRequest{Topic: "stock", AllPartitions: span, WithBatches: withBatches})
 			}
 			oldest := open(&logv1.TopicRange{})
-			require.Equal(t, []string{"0:0"}, oldest.take(1))
-			require.ErrorContains(t, oldest.refusal(), `key "rice", at offset 1 `)
+			require.Equal(t, []string{"0:0", "0:1"}, oldest.take(2))
+			require.ErrorContains(t, oldest.refusal(), `key "tea", at offset 2 `)
 
 			newest := open(&logv1.TopicRange{NewestFirst: true})
 			require.Equal(t, []string{"1:1", "0:4", "0:3"}, newest.take(3))

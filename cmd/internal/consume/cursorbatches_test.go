@@ -176,7 +176,7 @@ func TestACursorStopsAtAValueWhoseTombstoneWasCut(t *testing.T) {
 	t.Parallel()
 	k := startKeyedTopic(t, 2)
 	k.putAll("t:0", 5, "a")
-	k.putAll("t:0", 3, "c") // the cluster cannot tell which of the values before that of key 3 have lost a tombstone
+	k.putAll("t:0", 3, "c")
 	other := k.client.Topic("t:1")
 	_, err := other.Key("3").Append(t.Context(), "", &logv1.Record{Value: []byte("b")})
 	require.NoError(t, err)

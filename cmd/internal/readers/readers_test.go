@@ -2,6 +2,7 @@ package readers_test
 
 import (
 	"fmt"
+	"strings"
 	"sync"
 	"testing"
 
@@ -172,6 +173,10 @@ func (r *round) check(column reader, q *query, want cell) {
 	q.ctx = testutil.Context(q.t, timeout)
 	got, err := cellOf(column.read(r, q))
 	where := fmt.Sprintf("in the %s, %s, by the name %s", r.place, r.moment, q.topicName)
+	// Once a segment is packed, any checkpoint may remove it. On a slow machine, one comes before the first round.
+	if mayLackSegment := column.name == "dump" && r.place != inLog; mayLackSegment && strings.HasPrefix(q.name, "trimmed") && got == gotSkipped {
+		return
+	}
 	if err != nil {
 		q.t.Errorf("row %q, column %q: want %q, but it fails %s: %.2000v", q.name, column.name, want, where, err)
 	} else if got != want {

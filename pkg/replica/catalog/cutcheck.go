@@ -27,6 +27,9 @@ const (
 	maxCutKeys    = 100_000
 	maxCutLookups = 1_000_000
 
+	// The affected partitions share maxCheckRanges, which keeps an entry small.
+	maxCheckRanges = 4096
+
 	// A lookup also fails if packing moves the records meanwhile, so a check tries that often even if its time is up.
 	minCutAttempts = 3
 	cutRetryPause  = 100 * time.Millisecond
@@ -95,12 +98,18 @@ type cutSearch struct {
 	exposed    []keySpan                  // what stays, and may have a later record of its key among the lost ones
 	overlapEnd record.Position
 
-	check  entry.CutCheck
-	doubts map[uint64]entry.Doubts // by id
+	check             entry.CutCheck
+	doubtful, revived map[uint64]foundDoubt // by id
+}
+
+// foundDoubt is the values of one partition that a search has found to be in doubt.
+type foundDoubt struct {
+	offsets   []record.Offset
+	allBefore record.Offset
 }
 
 func newCutSearch(k *topicKeys, floors map[uint64]record.Position) *cutSearch {
-	s := &cutSearch{floors: make(map[uint64]record.Position), doubts: make(map[uint64]entry.Doubts)}
+	s := &cutSearch{floors: make(map[uint64]record.Position), doubtful: make(map[uint64]foundDoubt), revived: make(map[uint64]foundDoubt)}
 	var all []*machine.Topic
 	for i := range k.whole.partitions {
 		p := k.partition(i)
@@ -201,8 +210,12 @@ func (s *cutSearch) judge(hash record.KeyHash) error {
 		return nil
 	}
 	for _, r := range values {
-		if r.Position >= tombstoneEnd {
-			s.raise(r.Topic, r.Offset+1, isDeleted)
+		if r.Position < tombstoneEnd {
+			continue
+		}
+		doubtAt(s.doubtful, &r)
+		if isDeleted {
+			doubtAt(s.revived, &r)
 		}
 	}
 	return nil
@@ -211,49 +224,72 @@ func (s *cutSearch) judge(hash record.KeyHash) error {
 // mayDelete reports whether a key may be deleted if r is its newest record. That includes a value at which readers stop because
 // its tombstone is lost: once it goes too, they must stop at the key's older values instead.
 func (k *topicKeys) mayDelete(r *pack.KeyRow) bool {
-	return r.IsTombstone || r.Offset < k.Keys.Partition.RevivedBefore
+	return r.IsTombstone || k.Keys.Partition.Revived().Has(r.Offset)
 }
 
-func (s *cutSearch) raise(id uint64, end record.Offset, isRevived bool) {
-	d := s.doubts[id]
-	d.Partition = id
-	d.DoubtfulBefore = max(d.DoubtfulBefore, end)
-	if isRevived {
-		d.RevivedBefore = max(d.RevivedBefore, end)
-	}
-	s.doubts[id] = d
+func doubtAt(found map[uint64]foundDoubt, r *pack.KeyRow) {
+	d := found[r.Topic]
+	d.offsets = append(d.offsets, r.Offset)
+	found[r.Topic] = d
+}
+
+func doubtAll(found map[uint64]foundDoubt, span keySpan) {
+	d := found[span.ID]
+	d.allBefore = max(d.allBefore, span.c.offsetAtMost(span.Topic, span.to))
+	found[span.ID] = d
 }
 
 // assumeOutdated makes all exposed records doubtful.
 func (s *cutSearch) assumeOutdated() {
 	for _, span := range s.exposed {
-		s.raise(span.ID, span.c.offsetAtMost(span.Topic, span.to), false)
+		doubtAll(s.doubtful, span)
 	}
 }
 
 // assumeRevived assumes a tombstone for every key in each partition that may lose any.
 func (s *cutSearch) assumeRevived() {
 	withDeletions := slices.DeleteFunc(slices.Clone(s.lost), func(span keySpan) bool {
-		lowest, err := span.c.Lowest(span.with(pack.NoRequest))
-		if err != nil {
-			lowest = 0
-		}
-		return max(span.Keys.TombstoneEnd, span.Keys.Partition.RevivedBefore) <= lowest
+		return max(span.Keys.TombstoneEnd, span.Keys.Partition.RevivedBefore) <= span.lowestOrZero()
 	})
 	for _, span := range s.exposedBy(withDeletions) {
-		s.raise(span.ID, span.c.offsetAtMost(span.Topic, span.to), true)
+		doubtAll(s.doubtful, span)
+		doubtAll(s.revived, span)
 	}
 }
 
 func (s *cutSearch) result() *entry.CutCheck {
 	check := s.check
+	maxRanges := min(maxCheckRanges/max(len(s.doubtful), len(s.revived), 1), entry.MaxDoubtRanges)
 	for _, p := range s.partitions {
-		d := s.doubts[p.ID]
-		if known := &p.Keys.Partition; d.DoubtfulBefore > known.DoubtfulBefore || d.RevivedBefore > known.RevivedBefore {
-			check.Doubts = append(check.Doubts, d)
+		doubtful := s.doubtful[p.ID].in(p, maxRanges)
+		revived := s.revived[p.ID].in(p, maxRanges)
+		knownDoubtful := p.Keys.Partition.Doubtful()
+		knownRevived := p.Keys.Partition.Revived()
+		if knownDoubtful.Union(doubtful) != knownDoubtful || knownRevived.Union(revived) != knownRevived {
+			check.Doubts = append(check.Doubts, entry.Doubts{
+				Partition: p.ID, DoubtfulBefore: doubtful.Before, DoubtfulOnly: doubtful.Only, RevivedBefore: revived.Before, RevivedOnly: revived.Only,
+			})
 		}
 	}
 	return &check
+}
+
+// in returns d as a doubt of its partition. That includes the offsets which are deleted by now, so that the ranges of earlier
+// cuts there become one, and make room.
+func (d foundDoubt) in(p *topicKeys, maxRanges int) entry.DoubtSet {
+	if len(d.offsets) == 0 {
+		return entry.DoubtSet{Before: d.allBefore}
+	}
+	return entry.DoubtAt(d.offsets, max(d.allBefore, p.lowestOrZero()), maxRanges)
+}
+
+// lowestOrZero returns the partition's lowest offset, or 0 if only the bucket could tell it.
+func (k *topicKeys) lowestOrZero() record.Offset {
+	lowest, err := k.c.Lowest(k.with(pack.NoRequest))
+	if err != nil {
+		return 0
+	}
+	return lowest
 }
 
 // offsetAtMost is OffsetFrom for a caller that must go on without a pack or the bucket. The result is then too high.

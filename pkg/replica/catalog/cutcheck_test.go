@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"testing"
 	"time"
 
@@ -158,7 +157,7 @@ func TestACutOfTooManyKeysStillLooksUpItsTombstones(t *testing.T) {
 }
 
 // K4, K5
-func TestRandomCutsHideNoOutdatedValue(t *testing.T) {
+func TestRandomCutsRefuseExactlyTheOutdatedValues(t *testing.T) {
 	t.Parallel()
 	type written struct {
 		record.Batch
@@ -216,12 +215,8 @@ func TestRandomCutsHideNoOutdatedValue(t *testing.T) {
 					refusals++
 					require.ErrorAs(t, readErr, new(*catalog.DoubtfulKeyError), "seed %d", seed)
 					require.True(t, isRevived || !newest[key].isTombstone, "seed %d: key %s is back: %v", seed, key, streamErr)
-				case readErr != nil || streamErr != nil:
-					// The doubt of a value also covers those before it. Without any cause, there is none.
-					require.True(t, slices.ContainsFunc(all, func(v *written) bool {
-						isOutdated := slices.ContainsFunc(all, func(l *written) bool { return l.isGone && l.key == v.key && l.Position > v.Position })
-						return v.partition == w.partition && v.First > w.First && !v.isTombstone && isOutdated
-					}), "seed %d: %v, %v", seed, readErr, streamErr)
+				default:
+					require.NoError(t, errors.Join(readErr, streamErr), "seed %d: key %s has its newest record", seed, key)
 				}
 			}
 		}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/pack"
 )
 
@@ -23,10 +24,10 @@ func (e *RevivedKeyError) Error() string {
 		e.Key, e.Offset, record.PartitionName(e.Topic, e.Partition), e.Topic)
 }
 
-// CheckRevived returns a *RevivedKeyError for the first record of b that may bring a deleted key back: a value below its
-// partition's RevivedBefore whose key has no later record in any partition (K5). id is that of b's partition.
+// CheckRevived returns a *RevivedKeyError for the first record of b that may bring a deleted key back: a value that may have
+// lost its tombstone, and whose key has no later record in any partition (K5). id is that of b's partition.
 //
-// A reader of a whole topic calls it after each read. It looks up only the keys below that offset, which is 0 in most topics.
+// A reader of a whole topic calls it after each read. It looks up only the keys of such values, and most topics have none.
 // Its other errors are those of ReadKey with pack.NoWait.
 func (c *Catalog) CheckRevived(id uint64, b *record.Batch) error { return c.checkRevived(id, b, false) }
 
@@ -36,8 +37,9 @@ func (c *Catalog) CheckRevivedBackward(id uint64, b *record.Batch) error {
 }
 
 func (c *Catalog) checkRevived(id uint64, b *record.Batch, isBackward bool) error {
-	end := c.KeysOf(id).Partition.RevivedBefore
-	if b.First >= end || b.IsHole() {
+	keys := c.KeysOf(id)
+	values := valuesIn(b, keys.Partition.Revived())
+	if len(values) == 0 {
 		return nil
 	}
 	own, err := c.FindID(id)
@@ -48,7 +50,6 @@ func (c *Catalog) checkRevived(id uint64, b *record.Batch, isBackward bool) erro
 	if err != nil {
 		return err
 	}
-	values := valuesBelow(b, end)
 	if isBackward {
 		slices.Reverse(values)
 	}
@@ -78,12 +79,12 @@ type keyedValue struct {
 	offset record.Offset
 }
 
-// valuesBelow returns those of b that lie below an offset, oldest first.
-func valuesBelow(b *record.Batch, end record.Offset) (values []keyedValue) {
-	for at, rest := b.First, b.Records; len(rest) > 0 && at < end; at++ {
+// valuesIn returns those of b that are in a doubt, oldest first.
+func valuesIn(b *record.Batch, doubt entry.DoubtSet) (values []keyedValue) {
+	for at, rest := b.First, b.Records; len(rest) > 0 && at < doubt.Before; at++ {
 		var rec []byte
 		rec, rest, _ = record.Cut(rest)
-		if key := record.KeyField(rec); len(key) > 0 && !record.IsTombstone(rec) {
+		if key := record.KeyField(rec); len(key) > 0 && !record.IsTombstone(rec) && doubt.Has(at) {
 			values = append(values, keyedValue{key, at})
 		}
 	}

@@ -137,7 +137,7 @@ func (k *topicKeys) newestOfAll(key []byte) (_ pack.KeyRow, ok bool, _ error) {
 		return pack.KeyRow{}, false, err
 	}
 	holder := &k.holderOf(newest).Keys.Partition
-	mayBeOutdated := newest.Position < k.whole.doubtEnd || newest.Offset < holder.DoubtfulBefore
+	mayBeOutdated := newest.Position < k.whole.doubtEnd || holder.Doubtful().Has(newest.Offset)
 	// After a tombstone, the key is absent whatever a floor has deleted.
 	if mayBeOutdated && !newest.IsTombstone || newest.Offset < holder.LateBefore {
 		return pack.KeyRow{}, false, &DoubtfulKeyError{key, k.whole.numberOf(value)}

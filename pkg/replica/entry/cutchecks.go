@@ -15,10 +15,11 @@ type CutCheck struct {
 	Doubts []Doubts
 }
 
-// Doubts raises the offsets of machine.PartitionKeys in one partition.
+// Doubts adds to the doubts of machine.PartitionKeys in one partition.
 type Doubts struct {
 	Partition                     uint64 // its id
 	DoubtfulBefore, RevivedBefore record.Offset
+	DoubtfulOnly, RevivedOnly     DoubtRanges // as in DoubtSet
 }
 
 func (k *CutCheck) fields(c *row.Codec) {
@@ -28,6 +29,8 @@ func (k *CutCheck) fields(c *row.Codec) {
 		row.Int(c, 1, &d.Partition)
 		row.Int(c, 2, &d.DoubtfulBefore)
 		row.Int(c, 3, &d.RevivedBefore)
+		c.String(4, (*string)(&d.DoubtfulOnly))
+		c.String(5, (*string)(&d.RevivedOnly))
 	})
 }
 

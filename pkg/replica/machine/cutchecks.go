@@ -58,21 +58,23 @@ func (s *topics) raiseDoubts(check *entry.CutCheck) {
 		}
 		// A salvage may have lost the newest records. The records that then get their offsets are in no doubt.
 		t := s.byID.Edit(d.Partition)
-		t.Keys.doubtBefore(min(d.DoubtfulBefore, t.Next))
-		t.Keys.reviveBefore(min(d.RevivedBefore, t.Next))
+		t.Keys.doubt(entry.DoubtSet{Before: min(d.DoubtfulBefore, t.Next), Only: d.DoubtfulOnly})
+		t.Keys.revive(entry.DoubtSet{Before: min(d.RevivedBefore, t.Next), Only: d.RevivedOnly})
 	}
 }
 
-// reviveBefore raises RevivedBefore.
-func (k *Keys) reviveBefore(offset record.Offset) {
-	k.Partition.RevivedBefore = max(k.Partition.RevivedBefore, offset)
-	k.doubtBefore(offset)
+// revive notes values that may have lost their tombstones. Those are doubtful too.
+func (k *Keys) revive(added entry.DoubtSet) {
+	all := k.Partition.Revived().Union(added)
+	k.Partition.RevivedBefore = all.Before
+	k.Partition.revivedOnly = all.Only
+	k.doubt(all)
 }
 
 // inheritDoubts gives a copy the doubts of its source. A topic without keys takes them too, since it may get keys later.
 func (t *Topic) inheritDoubts(source entry.SourceKeys) {
 	t.Keys.doubtBefore(source.DoubtfulBefore)
-	t.Keys.reviveBefore(source.RevivedBefore)
+	t.Keys.revive(entry.DoubtSet{Before: source.RevivedBefore})
 }
 
 // acceptChecks precedes the cuts of an entry, and returns those that may apply. A check covers all cuts of its topic together:

@@ -48,6 +48,8 @@ type PartitionKeys struct {
 	// RevivedBefore is the offset below which a value may have lost its tombstone to a cut in another partition. It is at most
 	// DoubtfulBefore, and 0 before format 5.
 	RevivedBefore record.Offset
+	// These narrow the two offsets down to single values, as in entry.DoubtSet. Only checked cuts set them.
+	doubtfulOnly, revivedOnly entry.DoubtRanges
 	// LateBefore is the offset below which a record may have been copied after newer ones of other partitions.
 	LateBefore record.Offset
 }
@@ -64,6 +66,18 @@ func (p *PartitionKeys) fields(c *row.Codec) {
 	}
 	row.Int(c, 10, &p.checkedEnd)
 	row.Int(c, 11, &p.RevivedBefore)
+	c.String(12, (*string)(&p.doubtfulOnly))
+	c.String(13, (*string)(&p.revivedOnly))
+}
+
+// Doubtful returns the offsets of the values that may not be the newest of their keys.
+func (p *PartitionKeys) Doubtful() entry.DoubtSet {
+	return entry.DoubtSet{Before: p.DoubtfulBefore, Only: p.doubtfulOnly}
+}
+
+// Revived returns the offsets of the values that may have lost their tombstones.
+func (p *PartitionKeys) Revived() entry.DoubtSet {
+	return entry.DoubtSet{Before: p.RevivedBefore, Only: p.revivedOnly}
 }
 
 // HasPartitionedKeys reports whether t is one of several partitions with keys.
@@ -120,9 +134,13 @@ func (t *Topic) noteSkip(at record.Position) {
 	}
 }
 
-// doubtBefore raises DoubtfulBefore.
-func (k *Keys) doubtBefore(offset record.Offset) {
-	k.Partition.DoubtfulBefore = max(k.Partition.DoubtfulBefore, offset)
+// doubtBefore makes all values below an offset doubtful.
+func (k *Keys) doubtBefore(offset record.Offset) { k.doubt(entry.DoubtSet{Before: offset}) }
+
+func (k *Keys) doubt(added entry.DoubtSet) {
+	all := k.Partition.Doubtful().Union(added)
+	k.Partition.DoubtfulBefore = all.Before
+	k.Partition.doubtfulOnly = all.Only
 }
 
 // noteCopyOrder follows the append of a copied batch. The records of a partition that catches up get later positions than
