@@ -381,8 +381,8 @@ type TopicConsumeRequest struct {
 	WithBatches bool `protobuf:"varint,14,opt,name=with_batches,json=withBatches,proto3" json:"with_batches,omitempty"`
 	// ConsumeStream only, without a cursor: read a range of all partitions in the order of their
 	// appends, with bookmarks. An offset continues a stream from before the topic grew: partition 0
-	// from there, and the others from offset 0. It needs format 5. An older server ignores it, and
-	// then sends no bookmark.
+	// from there, and the others from offset 0. Offset 0 does so only with clean_offset, and otherwise
+	// means the earliest record. It needs format 5. An older server ignores it, and then sends no bookmark.
 	AllPartitions *TopicRange `protobuf:"bytes,15,opt,name=all_partitions,json=allPartitions,proto3" json:"all_partitions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
