@@ -44,7 +44,7 @@ func (p *PendingBatch) lookUp() {
 			part.If = new(*part.If)
 			l.Hash = record.HashKey(part.FirstKey())
 			if part.If.IsWhole {
-				l.WholeKey = bytes.Clone(part.FirstKey()) // the caller may reuse the memory of the records
+				l.WholeKey = string(part.FirstKey())
 			}
 		}
 		l.err = p.batcher.cfg.Topics.Refresh(&l.Lookup, part.Topic)

@@ -226,7 +226,7 @@ func (k *topicKeys) last(hash record.KeyHash, runs manifest.Runs, onlyTombstones
 type Lookup struct {
 	record.KeyLookup
 	Hash       record.KeyHash
-	WholeKey   []byte // the key itself, if the lookup covers all partitions of the topic
+	WholeKey   string // the key itself, if the lookup covers all partitions of the topic
 	seen       record.Position
 	nullsSince uint64 // a change may have turned the record into a tombstone
 }
@@ -234,7 +234,7 @@ type Lookup struct {
 // Refresh brings l up to the end of the named topic. It reads no key file unless records that l has not seen are packed.
 func (c *Catalog) Refresh(l *Lookup, topic string) error {
 	t, err := c.Find(topic)
-	if err == nil && l.WholeKey != nil && t.Config.IsPartitioned() {
+	if err == nil && l.WholeKey != "" && t.Config.IsPartitioned() {
 		return c.refreshWhole(l, record.BaseTopic(topic))
 	}
 	isCurrent := t.ID == l.TopicID && t.Next == l.Next && t.Keys.Nulls.Since == l.nullsSince

@@ -32,7 +32,7 @@ func (c *Catalog) refreshWhole(l *Lookup, base string) error {
 			now = l.KeyLookup
 			r, ok, err = k.newestUnpackedOfAll(l.Hash, l.seen)
 		} else {
-			r, ok, err = k.newestOfAll(l.WholeKey)
+			r, ok, err = k.newestOfAll([]byte(l.WholeKey))
 		}
 		switch {
 		case err != nil:
