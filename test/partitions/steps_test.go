@@ -202,7 +202,12 @@ func (w *world) compact() {
 		require.NoError(w.t, w.client.WaitErased(ctx, e.ID))
 	}
 	w.setCompactionLag(noCompaction)
-	require.Len(w.t, w.scan(w.twins[0]), len(w.model.written), "with one partition, compaction leaves one record of each key")
+	// With one partition, compaction leaves no replaced value. Tombstones stay for their age, also before a later value.
+	hasValue := map[string]bool{}
+	for _, r := range w.scan(w.twins[0]) {
+		require.False(w.t, hasValue[r.key], "compaction has left a value of key %s before %s", r.key, r.value)
+		hasValue[r.key] = r.value != tombstone
+	}
 }
 
 func (w *world) setCompactionLag(lag time.Duration) {
