@@ -8,9 +8,6 @@ import (
 	"syscall"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"github.com/logd-io/logd/internal/cli"
 	"github.com/logd-io/logd/internal/scan"
 	"github.com/logd-io/logd/internal/wait"
@@ -106,7 +103,7 @@ func (p *cursorPrinter) next(ctx context.Context, done string, patience time.Dur
 		case reason == apierr.ReasonCursorMoved:
 			done = ""
 			_, err = p.describe(ctx) // Next would create a deleted cursor again
-		case p.Follow && (mayPass(err) || reason == apierr.ReasonNotLeader || status.Code(err) == codes.DeadlineExceeded):
+		case p.Follow && (mayPass(err) || reason == apierr.ReasonNotLeader || cli.Code(err) == "DeadlineExceeded"):
 			err = wait.Sleep(ctx, commitInterval)
 		}
 		if err != nil {
