@@ -18,6 +18,7 @@ type TopicConfig struct {
 	AppendOnly     bool          // records leave only by RetainAge or an erasure, and name their writer
 	Partitions     uint32        // 0 for one, and never 1. All partitions of a topic have the same TopicConfig
 	CompactionLag  time.Duration // compaction spares younger records, except for an erasure
+	Compression    Compression
 }
 
 // TopicFields selects fields of a TopicConfig. An update names the fields that it sets, so that concurrent updates of

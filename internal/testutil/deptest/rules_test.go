@@ -113,7 +113,7 @@ var importTable = deptest.May{
 // alwaysAllowed lists the packages that every package may import. The rules below limit pkg/tlsconf and pkg/telemetry
 // to packages that assemble a program or implement a transport.
 var alwaysAllowed = []string{
-	"pkg/tlsconf", "pkg/telemetry", "internal/clock", "internal/cron", "internal/files", "internal/limits/...", "internal/net/...", "internal/observe/...", "internal/rpc/...",
+	"pkg/tlsconf", "pkg/telemetry", "internal/clock", "internal/compressed", "internal/cron", "internal/files", "internal/limits/...", "internal/net/...", "internal/observe/...", "internal/rpc/...",
 	"internal/atrest", "internal/settings/...", "internal/syntax", "internal/testutil/...", "internal/wait",
 }
 

@@ -364,14 +364,16 @@ type ConsumeRequest struct {
 	// Consume only: the response reflects every record that the cluster acknowledged to any
 	// client before the call. It costs a round trip to the leader.
 	Linearizable bool `protobuf:"varint,2,opt,name=linearizable,proto3" json:"linearizable,omitempty"`
-	// These five are as in TopicConsumeRequest.
-	CleanOffset   *uint64     `protobuf:"varint,11,opt,name=clean_offset,json=cleanOffset,proto3,oneof" json:"clean_offset,omitempty"`
-	WithHoles     bool        `protobuf:"varint,12,opt,name=with_holes,json=withHoles,proto3" json:"with_holes,omitempty"`
-	WithTimes     bool        `protobuf:"varint,13,opt,name=with_times,json=withTimes,proto3" json:"with_times,omitempty"`
-	WithBatches   bool        `protobuf:"varint,14,opt,name=with_batches,json=withBatches,proto3" json:"with_batches,omitempty"`
-	AllPartitions *TopicRange `protobuf:"bytes,15,opt,name=all_partitions,json=allPartitions,proto3" json:"all_partitions,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// These seven are as in TopicConsumeRequest.
+	CleanOffset      *uint64     `protobuf:"varint,11,opt,name=clean_offset,json=cleanOffset,proto3,oneof" json:"clean_offset,omitempty"`
+	WithHoles        bool        `protobuf:"varint,12,opt,name=with_holes,json=withHoles,proto3" json:"with_holes,omitempty"`
+	WithTimes        bool        `protobuf:"varint,13,opt,name=with_times,json=withTimes,proto3" json:"with_times,omitempty"`
+	WithBatches      bool        `protobuf:"varint,14,opt,name=with_batches,json=withBatches,proto3" json:"with_batches,omitempty"`
+	AllPartitions    *TopicRange `protobuf:"bytes,15,opt,name=all_partitions,json=allPartitions,proto3" json:"all_partitions,omitempty"`
+	WithCompressed   bool        `protobuf:"varint,16,opt,name=with_compressed,json=withCompressed,proto3" json:"with_compressed,omitempty"`
+	WithLargeBatches bool        `protobuf:"varint,17,opt,name=with_large_batches,json=withLargeBatches,proto3" json:"with_large_batches,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *ConsumeRequest) Reset() {
@@ -451,6 +453,20 @@ func (x *ConsumeRequest) GetAllPartitions() *TopicRange {
 		return x.AllPartitions
 	}
 	return nil
+}
+
+func (x *ConsumeRequest) GetWithCompressed() bool {
+	if x != nil {
+		return x.WithCompressed
+	}
+	return false
+}
+
+func (x *ConsumeRequest) GetWithLargeBatches() bool {
+	if x != nil {
+		return x.WithLargeBatches
+	}
+	return false
 }
 
 // TopicRange selects records of all partitions of a topic. The empty range begins with the earliest
@@ -620,7 +636,9 @@ type ConsumeResponse struct {
 	// Only after all_partitions, in the first response: the id of the topic's first partition.
 	TopicId uint64 `protobuf:"varint,14,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
 	// Only after all_partitions, in the first response and after a growth: the count of partitions.
-	Partitions    uint32 `protobuf:"varint,15,opt,name=partitions,proto3" json:"partitions,omitempty"`
+	Partitions uint32 `protobuf:"varint,15,opt,name=partitions,proto3" json:"partitions,omitempty"`
+	// Only after with_compressed, in place of records: the same records, as the node stores them.
+	Compressed    []*CompressedRecords `protobuf:"bytes,16,rep,name=compressed,proto3" json:"compressed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -753,6 +771,113 @@ func (x *ConsumeResponse) GetPartitions() uint32 {
 	return 0
 }
 
+func (x *ConsumeResponse) GetCompressed() []*CompressedRecords {
+	if x != nil {
+		return x.Compressed
+	}
+	return nil
+}
+
+// CompressedRecords has records of one partition with consecutive offsets.
+type CompressedRecords struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The offset of the first record in data.
+	FirstOffset uint64 `protobuf:"varint,1,opt,name=first_offset,json=firstOffset,proto3" json:"first_offset,omitempty"`
+	// How many records data has.
+	Count uint32 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
+	// Zstandard frames. Their contents are count times a varint length and a Record without an offset.
+	// A Record there may have fields that this file does not name. Drop those.
+	Data []byte `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"`
+	// The size of those contents in bytes.
+	Size uint32 `protobuf:"varint,4,opt,name=size,proto3" json:"size,omitempty"`
+	// The stream begins inside data, so drop this many records from its start.
+	Skip uint32 `protobuf:"varint,5,opt,name=skip,proto3" json:"skip,omitempty"`
+	// The first time_counts[0] records were appended at append_times[0], in Unix nanoseconds, and so on.
+	TimeCounts    []uint32 `protobuf:"varint,6,rep,packed,name=time_counts,json=timeCounts,proto3" json:"time_counts,omitempty"`
+	AppendTimes   []int64  `protobuf:"fixed64,7,rep,packed,name=append_times,json=appendTimes,proto3" json:"append_times,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CompressedRecords) Reset() {
+	*x = CompressedRecords{}
+	mi := &file_log_v1_log_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CompressedRecords) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CompressedRecords) ProtoMessage() {}
+
+func (x *CompressedRecords) ProtoReflect() protoreflect.Message {
+	mi := &file_log_v1_log_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CompressedRecords.ProtoReflect.Descriptor instead.
+func (*CompressedRecords) Descriptor() ([]byte, []int) {
+	return file_log_v1_log_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *CompressedRecords) GetFirstOffset() uint64 {
+	if x != nil {
+		return x.FirstOffset
+	}
+	return 0
+}
+
+func (x *CompressedRecords) GetCount() uint32 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *CompressedRecords) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
+func (x *CompressedRecords) GetSize() uint32 {
+	if x != nil {
+		return x.Size
+	}
+	return 0
+}
+
+func (x *CompressedRecords) GetSkip() uint32 {
+	if x != nil {
+		return x.Skip
+	}
+	return 0
+}
+
+func (x *CompressedRecords) GetTimeCounts() []uint32 {
+	if x != nil {
+		return x.TimeCounts
+	}
+	return nil
+}
+
+func (x *CompressedRecords) GetAppendTimes() []int64 {
+	if x != nil {
+		return x.AppendTimes
+	}
+	return nil
+}
+
 type GetServersRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -761,7 +886,7 @@ type GetServersRequest struct {
 
 func (x *GetServersRequest) Reset() {
 	*x = GetServersRequest{}
-	mi := &file_log_v1_log_proto_msgTypes[8]
+	mi := &file_log_v1_log_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -773,7 +898,7 @@ func (x *GetServersRequest) String() string {
 func (*GetServersRequest) ProtoMessage() {}
 
 func (x *GetServersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_log_proto_msgTypes[8]
+	mi := &file_log_v1_log_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -786,7 +911,7 @@ func (x *GetServersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetServersRequest.ProtoReflect.Descriptor instead.
 func (*GetServersRequest) Descriptor() ([]byte, []int) {
-	return file_log_v1_log_proto_rawDescGZIP(), []int{8}
+	return file_log_v1_log_proto_rawDescGZIP(), []int{9}
 }
 
 type GetServersResponse struct {
@@ -798,7 +923,7 @@ type GetServersResponse struct {
 
 func (x *GetServersResponse) Reset() {
 	*x = GetServersResponse{}
-	mi := &file_log_v1_log_proto_msgTypes[9]
+	mi := &file_log_v1_log_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -810,7 +935,7 @@ func (x *GetServersResponse) String() string {
 func (*GetServersResponse) ProtoMessage() {}
 
 func (x *GetServersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_log_proto_msgTypes[9]
+	mi := &file_log_v1_log_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -823,7 +948,7 @@ func (x *GetServersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetServersResponse.ProtoReflect.Descriptor instead.
 func (*GetServersResponse) Descriptor() ([]byte, []int) {
-	return file_log_v1_log_proto_rawDescGZIP(), []int{9}
+	return file_log_v1_log_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *GetServersResponse) GetServers() []*Server {
@@ -845,7 +970,7 @@ type Server struct {
 
 func (x *Server) Reset() {
 	*x = Server{}
-	mi := &file_log_v1_log_proto_msgTypes[10]
+	mi := &file_log_v1_log_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -857,7 +982,7 @@ func (x *Server) String() string {
 func (*Server) ProtoMessage() {}
 
 func (x *Server) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_log_proto_msgTypes[10]
+	mi := &file_log_v1_log_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -870,7 +995,7 @@ func (x *Server) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Server.ProtoReflect.Descriptor instead.
 func (*Server) Descriptor() ([]byte, []int) {
-	return file_log_v1_log_proto_rawDescGZIP(), []int{10}
+	return file_log_v1_log_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Server) GetId() string {
@@ -904,7 +1029,7 @@ type GetOffsetsRequest struct {
 
 func (x *GetOffsetsRequest) Reset() {
 	*x = GetOffsetsRequest{}
-	mi := &file_log_v1_log_proto_msgTypes[11]
+	mi := &file_log_v1_log_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -916,7 +1041,7 @@ func (x *GetOffsetsRequest) String() string {
 func (*GetOffsetsRequest) ProtoMessage() {}
 
 func (x *GetOffsetsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_log_proto_msgTypes[11]
+	mi := &file_log_v1_log_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -929,7 +1054,7 @@ func (x *GetOffsetsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetOffsetsRequest.ProtoReflect.Descriptor instead.
 func (*GetOffsetsRequest) Descriptor() ([]byte, []int) {
-	return file_log_v1_log_proto_rawDescGZIP(), []int{11}
+	return file_log_v1_log_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *GetOffsetsRequest) GetTime() int64 {
@@ -954,7 +1079,7 @@ type GetOffsetsResponse struct {
 
 func (x *GetOffsetsResponse) Reset() {
 	*x = GetOffsetsResponse{}
-	mi := &file_log_v1_log_proto_msgTypes[12]
+	mi := &file_log_v1_log_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -966,7 +1091,7 @@ func (x *GetOffsetsResponse) String() string {
 func (*GetOffsetsResponse) ProtoMessage() {}
 
 func (x *GetOffsetsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_log_proto_msgTypes[12]
+	mi := &file_log_v1_log_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -979,7 +1104,7 @@ func (x *GetOffsetsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetOffsetsResponse.ProtoReflect.Descriptor instead.
 func (*GetOffsetsResponse) Descriptor() ([]byte, []int) {
-	return file_log_v1_log_proto_rawDescGZIP(), []int{12}
+	return file_log_v1_log_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *GetOffsetsResponse) GetLowest() uint64 {
@@ -1019,7 +1144,7 @@ type Placement struct {
 
 func (x *Placement) Reset() {
 	*x = Placement{}
-	mi := &file_log_v1_log_proto_msgTypes[13]
+	mi := &file_log_v1_log_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1031,7 +1156,7 @@ func (x *Placement) String() string {
 func (*Placement) ProtoMessage() {}
 
 func (x *Placement) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_log_proto_msgTypes[13]
+	mi := &file_log_v1_log_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1044,7 +1169,7 @@ func (x *Placement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Placement.ProtoReflect.Descriptor instead.
 func (*Placement) Descriptor() ([]byte, []int) {
-	return file_log_v1_log_proto_rawDescGZIP(), []int{13}
+	return file_log_v1_log_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Placement) GetPart() uint32 {
@@ -1108,7 +1233,7 @@ const file_log_v1_log_proto_rawDesc = "" +
 	"\tduplicate\x18\x02 \x01(\bR\tduplicate\x12!\n" +
 	"\tpartition\x18\x03 \x01(\rH\x00R\tpartition\x88\x01\x01B\f\n" +
 	"\n" +
-	"_partition\"\xa1\x02\n" +
+	"_partition\"\xf8\x02\n" +
 	"\x0eConsumeRequest\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\"\n" +
 	"\flinearizable\x18\x02 \x01(\bR\flinearizable\x12&\n" +
@@ -1118,7 +1243,9 @@ const file_log_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"with_times\x18\r \x01(\bR\twithTimes\x12!\n" +
 	"\fwith_batches\x18\x0e \x01(\bR\vwithBatches\x129\n" +
-	"\x0eall_partitions\x18\x0f \x01(\v2\x12.log.v1.TopicRangeR\rallPartitionsB\x0f\n" +
+	"\x0eall_partitions\x18\x0f \x01(\v2\x12.log.v1.TopicRangeR\rallPartitions\x12'\n" +
+	"\x0fwith_compressed\x18\x10 \x01(\bR\x0ewithCompressed\x12,\n" +
+	"\x12with_large_batches\x18\x11 \x01(\bR\x10withLargeBatchesB\x0f\n" +
 	"\r_clean_offset\"\x9d\x01\n" +
 	"\n" +
 	"TopicRange\x12\x1a\n" +
@@ -1131,7 +1258,7 @@ const file_log_v1_log_proto_rawDesc = "" +
 	"\x04time\x18\x01 \x01(\x03H\x00R\x04time\x88\x01\x01\x12\x17\n" +
 	"\x04last\x18\x02 \x01(\x04H\x01R\x04last\x88\x01\x01B\a\n" +
 	"\x05_timeB\a\n" +
-	"\x05_last\"\xeb\x03\n" +
+	"\x05_last\"\xa6\x04\n" +
 	"\x0fConsumeResponse\x12&\n" +
 	"\x06record\x18\x02 \x01(\v2\x0e.log.v1.RecordR\x06record\x12\x12\n" +
 	"\x04done\x18\x03 \x01(\tR\x04done\x12\x18\n" +
@@ -1150,10 +1277,22 @@ const file_log_v1_log_proto_rawDesc = "" +
 	"\btopic_id\x18\x0e \x01(\x04R\atopicId\x12\x1e\n" +
 	"\n" +
 	"partitions\x18\x0f \x01(\rR\n" +
-	"partitionsB\x0f\n" +
+	"partitions\x129\n" +
+	"\n" +
+	"compressed\x18\x10 \x03(\v2\x19.log.v1.CompressedRecordsR\n" +
+	"compressedB\x0f\n" +
 	"\r_clean_offsetB\f\n" +
 	"\n" +
-	"_partitionJ\x04\b\x01\x10\x02\"\x13\n" +
+	"_partitionJ\x04\b\x01\x10\x02\"\xcc\x01\n" +
+	"\x11CompressedRecords\x12!\n" +
+	"\ffirst_offset\x18\x01 \x01(\x04R\vfirstOffset\x12\x14\n" +
+	"\x05count\x18\x02 \x01(\rR\x05count\x12\x12\n" +
+	"\x04data\x18\x03 \x01(\fR\x04data\x12\x12\n" +
+	"\x04size\x18\x04 \x01(\rR\x04size\x12\x12\n" +
+	"\x04skip\x18\x05 \x01(\rR\x04skip\x12\x1f\n" +
+	"\vtime_counts\x18\x06 \x03(\rR\n" +
+	"timeCounts\x12!\n" +
+	"\fappend_times\x18\a \x03(\x10R\vappendTimes\"\x13\n" +
 	"\x11GetServersRequest\">\n" +
 	"\x12GetServersResponse\x12(\n" +
 	"\aservers\x18\x01 \x03(\v2\x0e.log.v1.ServerR\aservers\"P\n" +
@@ -1197,7 +1336,7 @@ func file_log_v1_log_proto_rawDescGZIP() []byte {
 	return file_log_v1_log_proto_rawDescData
 }
 
-var file_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
 var file_log_v1_log_proto_goTypes = []any{
 	(*Record)(nil),             // 0: log.v1.Record
 	(*Header)(nil),             // 1: log.v1.Header
@@ -1207,12 +1346,13 @@ var file_log_v1_log_proto_goTypes = []any{
 	(*TopicRange)(nil),         // 5: log.v1.TopicRange
 	(*TopicPoint)(nil),         // 6: log.v1.TopicPoint
 	(*ConsumeResponse)(nil),    // 7: log.v1.ConsumeResponse
-	(*GetServersRequest)(nil),  // 8: log.v1.GetServersRequest
-	(*GetServersResponse)(nil), // 9: log.v1.GetServersResponse
-	(*Server)(nil),             // 10: log.v1.Server
-	(*GetOffsetsRequest)(nil),  // 11: log.v1.GetOffsetsRequest
-	(*GetOffsetsResponse)(nil), // 12: log.v1.GetOffsetsResponse
-	(*Placement)(nil),          // 13: log.v1.Placement
+	(*CompressedRecords)(nil),  // 8: log.v1.CompressedRecords
+	(*GetServersRequest)(nil),  // 9: log.v1.GetServersRequest
+	(*GetServersResponse)(nil), // 10: log.v1.GetServersResponse
+	(*Server)(nil),             // 11: log.v1.Server
+	(*GetOffsetsRequest)(nil),  // 12: log.v1.GetOffsetsRequest
+	(*GetOffsetsResponse)(nil), // 13: log.v1.GetOffsetsResponse
+	(*Placement)(nil),          // 14: log.v1.Placement
 }
 var file_log_v1_log_proto_depIdxs = []int32{
 	1,  // 0: log.v1.Record.headers:type_name -> log.v1.Header
@@ -1222,24 +1362,25 @@ var file_log_v1_log_proto_depIdxs = []int32{
 	6,  // 4: log.v1.TopicRange.until:type_name -> log.v1.TopicPoint
 	0,  // 5: log.v1.ConsumeResponse.record:type_name -> log.v1.Record
 	0,  // 6: log.v1.ConsumeResponse.records:type_name -> log.v1.Record
-	10, // 7: log.v1.GetServersResponse.servers:type_name -> log.v1.Server
-	2,  // 8: log.v1.Log.Produce:input_type -> log.v1.ProduceRequest
-	4,  // 9: log.v1.Log.Consume:input_type -> log.v1.ConsumeRequest
-	4,  // 10: log.v1.Log.ConsumeStream:input_type -> log.v1.ConsumeRequest
-	2,  // 11: log.v1.Log.ProduceStream:input_type -> log.v1.ProduceRequest
-	8,  // 12: log.v1.Log.GetServers:input_type -> log.v1.GetServersRequest
-	11, // 13: log.v1.Log.GetOffsets:input_type -> log.v1.GetOffsetsRequest
-	3,  // 14: log.v1.Log.Produce:output_type -> log.v1.ProduceResponse
-	7,  // 15: log.v1.Log.Consume:output_type -> log.v1.ConsumeResponse
-	7,  // 16: log.v1.Log.ConsumeStream:output_type -> log.v1.ConsumeResponse
-	3,  // 17: log.v1.Log.ProduceStream:output_type -> log.v1.ProduceResponse
-	9,  // 18: log.v1.Log.GetServers:output_type -> log.v1.GetServersResponse
-	12, // 19: log.v1.Log.GetOffsets:output_type -> log.v1.GetOffsetsResponse
-	14, // [14:20] is the sub-list for method output_type
-	8,  // [8:14] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	8,  // 7: log.v1.ConsumeResponse.compressed:type_name -> log.v1.CompressedRecords
+	11, // 8: log.v1.GetServersResponse.servers:type_name -> log.v1.Server
+	2,  // 9: log.v1.Log.Produce:input_type -> log.v1.ProduceRequest
+	4,  // 10: log.v1.Log.Consume:input_type -> log.v1.ConsumeRequest
+	4,  // 11: log.v1.Log.ConsumeStream:input_type -> log.v1.ConsumeRequest
+	2,  // 12: log.v1.Log.ProduceStream:input_type -> log.v1.ProduceRequest
+	9,  // 13: log.v1.Log.GetServers:input_type -> log.v1.GetServersRequest
+	12, // 14: log.v1.Log.GetOffsets:input_type -> log.v1.GetOffsetsRequest
+	3,  // 15: log.v1.Log.Produce:output_type -> log.v1.ProduceResponse
+	7,  // 16: log.v1.Log.Consume:output_type -> log.v1.ConsumeResponse
+	7,  // 17: log.v1.Log.ConsumeStream:output_type -> log.v1.ConsumeResponse
+	3,  // 18: log.v1.Log.ProduceStream:output_type -> log.v1.ProduceResponse
+	10, // 19: log.v1.Log.GetServers:output_type -> log.v1.GetServersResponse
+	13, // 20: log.v1.Log.GetOffsets:output_type -> log.v1.GetOffsetsResponse
+	15, // [15:21] is the sub-list for method output_type
+	9,  // [9:15] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_log_v1_log_proto_init() }
@@ -1251,15 +1392,15 @@ func file_log_v1_log_proto_init() {
 	file_log_v1_log_proto_msgTypes[4].OneofWrappers = []any{}
 	file_log_v1_log_proto_msgTypes[6].OneofWrappers = []any{}
 	file_log_v1_log_proto_msgTypes[7].OneofWrappers = []any{}
-	file_log_v1_log_proto_msgTypes[11].OneofWrappers = []any{}
 	file_log_v1_log_proto_msgTypes[12].OneofWrappers = []any{}
+	file_log_v1_log_proto_msgTypes[13].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_log_v1_log_proto_rawDesc), len(file_log_v1_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   14,
+			NumMessages:   15,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -83,6 +83,56 @@ func (KeyMode) EnumDescriptor() ([]byte, []int) {
 	return file_log_v1_topics_proto_rawDescGZIP(), []int{0}
 }
 
+// Compression says whether a topic's records are compressed before they are replicated. Older
+// records are compressed in either case.
+type Compression int32
+
+const (
+	// They are not.
+	Compression_COMPRESSION_UNSPECIFIED Compression = 0
+	// The leader compresses large batches with Zstandard. It needs format 5.
+	Compression_COMPRESSION_ZSTD Compression = 1
+)
+
+// Enum value maps for Compression.
+var (
+	Compression_name = map[int32]string{
+		0: "COMPRESSION_UNSPECIFIED",
+		1: "COMPRESSION_ZSTD",
+	}
+	Compression_value = map[string]int32{
+		"COMPRESSION_UNSPECIFIED": 0,
+		"COMPRESSION_ZSTD":        1,
+	}
+)
+
+func (x Compression) Enum() *Compression {
+	p := new(Compression)
+	*p = x
+	return p
+}
+
+func (x Compression) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Compression) Descriptor() protoreflect.EnumDescriptor {
+	return file_log_v1_topics_proto_enumTypes[1].Descriptor()
+}
+
+func (Compression) Type() protoreflect.EnumType {
+	return &file_log_v1_topics_proto_enumTypes[1]
+}
+
+func (x Compression) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Compression.Descriptor instead.
+func (Compression) EnumDescriptor() ([]byte, []int) {
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{1}
+}
+
 type TopicProduceRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Record *Record                `protobuf:"bytes,1,opt,name=record,proto3" json:"record,omitempty"`
@@ -384,8 +434,13 @@ type TopicConsumeRequest struct {
 	// from there, and the others from offset 0. Offset 0 does so only with clean_offset, and otherwise
 	// means the earliest record. It needs format 5. An older server ignores it, and then sends no bookmark.
 	AllPartitions *TopicRange `protobuf:"bytes,15,opt,name=all_partitions,json=allPartitions,proto3" json:"all_partitions,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// With with_batches: records that are stored compressed may come that way, in the field compressed.
+	// The server chooses for each response, so read records too.
+	WithCompressed bool `protobuf:"varint,16,opt,name=with_compressed,json=withCompressed,proto3" json:"with_compressed,omitempty"`
+	// With with_batches: a response may have several hundred KiB of records, instead of 32 KiB.
+	WithLargeBatches bool `protobuf:"varint,17,opt,name=with_large_batches,json=withLargeBatches,proto3" json:"with_large_batches,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *TopicConsumeRequest) Reset() {
@@ -521,6 +576,20 @@ func (x *TopicConsumeRequest) GetAllPartitions() *TopicRange {
 		return x.AllPartitions
 	}
 	return nil
+}
+
+func (x *TopicConsumeRequest) GetWithCompressed() bool {
+	if x != nil {
+		return x.WithCompressed
+	}
+	return false
+}
+
+func (x *TopicConsumeRequest) GetWithLargeBatches() bool {
+	if x != nil {
+		return x.WithLargeBatches
+	}
+	return false
 }
 
 type TopicOffsetsRequest struct {
@@ -707,7 +776,8 @@ type Topic struct {
 	// Compaction spares records until they are this old.
 	CompactionLagSeconds uint64 `protobuf:"varint,22,opt,name=compaction_lag_seconds,json=compactionLagSeconds,proto3" json:"compaction_lag_seconds,omitempty"`
 	// The partition's tombstones can expire only after it gets another record.
-	TombstonesAwaitRecord bool `protobuf:"varint,23,opt,name=tombstones_await_record,json=tombstonesAwaitRecord,proto3" json:"tombstones_await_record,omitempty"`
+	TombstonesAwaitRecord bool        `protobuf:"varint,23,opt,name=tombstones_await_record,json=tombstonesAwaitRecord,proto3" json:"tombstones_await_record,omitempty"`
+	Compression           Compression `protobuf:"varint,24,opt,name=compression,proto3,enum=log.v1.Compression" json:"compression,omitempty"`
 	unknownFields         protoimpl.UnknownFields
 	sizeCache             protoimpl.SizeCache
 }
@@ -901,6 +971,13 @@ func (x *Topic) GetTombstonesAwaitRecord() bool {
 		return x.TombstonesAwaitRecord
 	}
 	return false
+}
+
+func (x *Topic) GetCompression() Compression {
+	if x != nil {
+		return x.Compression
+	}
+	return Compression_COMPRESSION_UNSPECIFIED
 }
 
 // TopicPreview says what retention by age would delete after a change, judging by the leader's
@@ -1133,8 +1210,9 @@ type CreateTopicRequest struct {
 	TombstoneSeconds uint64  `protobuf:"varint,6,opt,name=tombstone_seconds,json=tombstoneSeconds,proto3" json:"tombstone_seconds,omitempty"`
 	AppendOnly       bool    `protobuf:"varint,7,opt,name=append_only,json=appendOnly,proto3" json:"append_only,omitempty"`
 	// At most 1,000; 0 means 1. It needs no further permission.
-	Partitions           uint32 `protobuf:"varint,8,opt,name=partitions,proto3" json:"partitions,omitempty"`
-	CompactionLagSeconds uint64 `protobuf:"varint,9,opt,name=compaction_lag_seconds,json=compactionLagSeconds,proto3" json:"compaction_lag_seconds,omitempty"`
+	Partitions           uint32      `protobuf:"varint,8,opt,name=partitions,proto3" json:"partitions,omitempty"`
+	CompactionLagSeconds uint64      `protobuf:"varint,9,opt,name=compaction_lag_seconds,json=compactionLagSeconds,proto3" json:"compaction_lag_seconds,omitempty"`
+	Compression          Compression `protobuf:"varint,10,opt,name=compression,proto3,enum=log.v1.Compression" json:"compression,omitempty"`
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
 }
@@ -1232,6 +1310,13 @@ func (x *CreateTopicRequest) GetCompactionLagSeconds() uint64 {
 	return 0
 }
 
+func (x *CreateTopicRequest) GetCompression() Compression {
+	if x != nil {
+		return x.Compression
+	}
+	return Compression_COMPRESSION_UNSPECIFIED
+}
+
 type SetTopicRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
@@ -1248,8 +1333,9 @@ type SetTopicRequest struct {
 	// As in Topic. A call that clears it must set nothing else.
 	AppendOnly *bool `protobuf:"varint,8,opt,name=append_only,json=appendOnly,proto3,oneof" json:"append_only,omitempty"`
 	// The count can only grow.
-	Partitions           *uint32 `protobuf:"varint,9,opt,name=partitions,proto3,oneof" json:"partitions,omitempty"`
-	CompactionLagSeconds *uint64 `protobuf:"varint,10,opt,name=compaction_lag_seconds,json=compactionLagSeconds,proto3,oneof" json:"compaction_lag_seconds,omitempty"`
+	Partitions           *uint32      `protobuf:"varint,9,opt,name=partitions,proto3,oneof" json:"partitions,omitempty"`
+	CompactionLagSeconds *uint64      `protobuf:"varint,10,opt,name=compaction_lag_seconds,json=compactionLagSeconds,proto3,oneof" json:"compaction_lag_seconds,omitempty"`
+	Compression          *Compression `protobuf:"varint,11,opt,name=compression,proto3,enum=log.v1.Compression,oneof" json:"compression,omitempty"`
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
 }
@@ -1354,6 +1440,13 @@ func (x *SetTopicRequest) GetCompactionLagSeconds() uint64 {
 	return 0
 }
 
+func (x *SetTopicRequest) GetCompression() Compression {
+	if x != nil && x.Compression != nil {
+		return *x.Compression
+	}
+	return Compression_COMPRESSION_UNSPECIFIED
+}
+
 // TopicChange has the settings of a SetTopicRequest.
 type TopicChange struct {
 	state                protoimpl.MessageState `protogen:"open.v1"`
@@ -1365,6 +1458,7 @@ type TopicChange struct {
 	AppendOnly           *bool                  `protobuf:"varint,6,opt,name=append_only,json=appendOnly,proto3,oneof" json:"append_only,omitempty"`
 	Partitions           *uint32                `protobuf:"varint,7,opt,name=partitions,proto3,oneof" json:"partitions,omitempty"`
 	CompactionLagSeconds *uint64                `protobuf:"varint,8,opt,name=compaction_lag_seconds,json=compactionLagSeconds,proto3,oneof" json:"compaction_lag_seconds,omitempty"`
+	Compression          *Compression           `protobuf:"varint,9,opt,name=compression,proto3,enum=log.v1.Compression,oneof" json:"compression,omitempty"`
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
 }
@@ -1453,6 +1547,13 @@ func (x *TopicChange) GetCompactionLagSeconds() uint64 {
 		return *x.CompactionLagSeconds
 	}
 	return 0
+}
+
+func (x *TopicChange) GetCompression() Compression {
+	if x != nil && x.Compression != nil {
+		return *x.Compression
+	}
+	return Compression_COMPRESSION_UNSPECIFIED
 }
 
 type TrimTopicRequest struct {
@@ -2094,7 +2195,7 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"\tduplicate\x18\x02 \x01(\bR\tduplicate\x121\n" +
 	"\n" +
 	"placements\x18\x03 \x03(\v2\x11.log.v1.PlacementR\n" +
-	"placements\"\x84\x04\n" +
+	"placements\"\xdb\x04\n" +
 	"\x13TopicConsumeRequest\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\"\n" +
 	"\flinearizable\x18\x02 \x01(\bR\flinearizable\x12\x14\n" +
@@ -2113,7 +2214,9 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"\n" +
 	"with_times\x18\r \x01(\bR\twithTimes\x12!\n" +
 	"\fwith_batches\x18\x0e \x01(\bR\vwithBatches\x129\n" +
-	"\x0eall_partitions\x18\x0f \x01(\v2\x12.log.v1.TopicRangeR\rallPartitionsB\x0f\n" +
+	"\x0eall_partitions\x18\x0f \x01(\v2\x12.log.v1.TopicRangeR\rallPartitions\x12'\n" +
+	"\x0fwith_compressed\x18\x10 \x01(\bR\x0ewithCompressed\x12,\n" +
+	"\x12with_large_batches\x18\x11 \x01(\bR\x10withLargeBatchesB\x0f\n" +
 	"\r_clean_offset\"M\n" +
 	"\x13TopicOffsetsRequest\x12\x17\n" +
 	"\x04time\x18\x01 \x01(\x03H\x00R\x04time\x88\x01\x01\x12\x14\n" +
@@ -2126,7 +2229,7 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"\btopic_id\x18\x04 \x01(\x04R\atopicId\x12\x10\n" +
 	"\x03now\x18\x05 \x01(\x03R\x03nowB\n" +
 	"\n" +
-	"\b_at_time\"\x8b\x06\n" +
+	"\b_at_time\"\xc2\x06\n" +
 	"\x05Topic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x16\n" +
@@ -2157,7 +2260,8 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"partitions\x18\x15 \x01(\rR\n" +
 	"partitions\x124\n" +
 	"\x16compaction_lag_seconds\x18\x16 \x01(\x04R\x14compactionLagSeconds\x126\n" +
-	"\x17tombstones_await_record\x18\x17 \x01(\bR\x15tombstonesAwaitRecord\"\xb4\x01\n" +
+	"\x17tombstones_await_record\x18\x17 \x01(\bR\x15tombstonesAwaitRecord\x125\n" +
+	"\vcompression\x18\x18 \x01(\x0e2\x13.log.v1.CompressionR\vcompression\"\xb4\x01\n" +
 	"\fTopicPreview\x12%\n" +
 	"\x0eretain_seconds\x18\x01 \x01(\x04R\rretainSeconds\x12\x18\n" +
 	"\arecords\x18\x02 \x01(\x04R\arecords\x12%\n" +
@@ -2172,7 +2276,7 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"\x0eeach_partition\x18\x05 \x01(\bR\reachPartition\"O\n" +
 	"\x12ListTopicsResponse\x12%\n" +
 	"\x06topics\x18\x01 \x03(\v2\r.log.v1.TopicR\x06topics\x12\x12\n" +
-	"\x04more\x18\x02 \x01(\bR\x04more\"\xe6\x02\n" +
+	"\x04more\x18\x02 \x01(\bR\x04more\"\x9d\x03\n" +
 	"\x12CreateTopicRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12%\n" +
 	"\x0eretain_seconds\x18\x02 \x01(\x04R\rretainSeconds\x12!\n" +
@@ -2185,7 +2289,9 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"\n" +
 	"partitions\x18\b \x01(\rR\n" +
 	"partitions\x124\n" +
-	"\x16compaction_lag_seconds\x18\t \x01(\x04R\x14compactionLagSeconds\"\xcb\x04\n" +
+	"\x16compaction_lag_seconds\x18\t \x01(\x04R\x14compactionLagSeconds\x125\n" +
+	"\vcompression\x18\n" +
+	" \x01(\x0e2\x13.log.v1.CompressionR\vcompression\"\x97\x05\n" +
 	"\x0fSetTopicRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12*\n" +
 	"\x0eretain_seconds\x18\x02 \x01(\x04H\x00R\rretainSeconds\x88\x01\x01\x12&\n" +
@@ -2200,7 +2306,8 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"partitions\x18\t \x01(\rH\x06R\n" +
 	"partitions\x88\x01\x01\x129\n" +
 	"\x16compaction_lag_seconds\x18\n" +
-	" \x01(\x04H\aR\x14compactionLagSeconds\x88\x01\x01B\x11\n" +
+	" \x01(\x04H\aR\x14compactionLagSeconds\x88\x01\x01\x12:\n" +
+	"\vcompression\x18\v \x01(\x0e2\x13.log.v1.CompressionH\bR\vcompression\x88\x01\x01B\x11\n" +
 	"\x0f_retain_secondsB\x0f\n" +
 	"\r_retain_bytesB\x12\n" +
 	"\x10_keep_unfinishedB\a\n" +
@@ -2208,7 +2315,8 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"\x12_tombstone_secondsB\x0e\n" +
 	"\f_append_onlyB\r\n" +
 	"\v_partitionsB\x19\n" +
-	"\x17_compaction_lag_seconds\"\x82\x04\n" +
+	"\x17_compaction_lag_secondsB\x0e\n" +
+	"\f_compression\"\xce\x04\n" +
 	"\vTopicChange\x12*\n" +
 	"\x0eretain_seconds\x18\x01 \x01(\x04H\x00R\rretainSeconds\x88\x01\x01\x12&\n" +
 	"\fretain_bytes\x18\x02 \x01(\x04H\x01R\vretainBytes\x88\x01\x01\x12,\n" +
@@ -2220,7 +2328,8 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"\n" +
 	"partitions\x18\a \x01(\rH\x06R\n" +
 	"partitions\x88\x01\x01\x129\n" +
-	"\x16compaction_lag_seconds\x18\b \x01(\x04H\aR\x14compactionLagSeconds\x88\x01\x01B\x11\n" +
+	"\x16compaction_lag_seconds\x18\b \x01(\x04H\aR\x14compactionLagSeconds\x88\x01\x01\x12:\n" +
+	"\vcompression\x18\t \x01(\x0e2\x13.log.v1.CompressionH\bR\vcompression\x88\x01\x01B\x11\n" +
 	"\x0f_retain_secondsB\x0f\n" +
 	"\r_retain_bytesB\x12\n" +
 	"\x10_keep_unfinishedB\a\n" +
@@ -2228,7 +2337,8 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"\x12_tombstone_secondsB\x0e\n" +
 	"\f_append_onlyB\r\n" +
 	"\v_partitionsB\x19\n" +
-	"\x17_compaction_lag_seconds\"[\n" +
+	"\x17_compaction_lag_secondsB\x0e\n" +
+	"\f_compression\"[\n" +
 	"\x10TrimTopicRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x16\n" +
 	"\x06before\x18\x02 \x01(\x04R\x06before\x12\x19\n" +
@@ -2276,7 +2386,10 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"\aKeyMode\x12\x18\n" +
 	"\x14KEY_MODE_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10KEY_MODE_HISTORY\x10\x01\x12\x13\n" +
-	"\x0fKEY_MODE_NEWEST\x10\x022\xd1\f\n" +
+	"\x0fKEY_MODE_NEWEST\x10\x02*@\n" +
+	"\vCompression\x12\x1b\n" +
+	"\x17COMPRESSION_UNSPECIFIED\x10\x00\x12\x14\n" +
+	"\x10COMPRESSION_ZSTD\x10\x012\xd1\f\n" +
 	"\x06Topics\x12A\n" +
 	"\aProduce\x12\x1b.log.v1.TopicProduceRequest\x1a\x17.log.v1.ProduceResponse\"\x00\x12K\n" +
 	"\fProduceBatch\x12\x1b.log.v1.ProduceBatchRequest\x1a\x1c.log.v1.ProduceBatchResponse\"\x00\x12K\n" +
@@ -2319,127 +2432,132 @@ func file_log_v1_topics_proto_rawDescGZIP() []byte {
 	return file_log_v1_topics_proto_rawDescData
 }
 
-var file_log_v1_topics_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_log_v1_topics_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
 var file_log_v1_topics_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_log_v1_topics_proto_goTypes = []any{
 	(KeyMode)(0),                 // 0: log.v1.KeyMode
-	(*TopicProduceRequest)(nil),  // 1: log.v1.TopicProduceRequest
-	(*ProduceBatchRequest)(nil),  // 2: log.v1.ProduceBatchRequest
-	(*TopicRecords)(nil),         // 3: log.v1.TopicRecords
-	(*ProduceBatchResponse)(nil), // 4: log.v1.ProduceBatchResponse
-	(*TopicConsumeRequest)(nil),  // 5: log.v1.TopicConsumeRequest
-	(*TopicOffsetsRequest)(nil),  // 6: log.v1.TopicOffsetsRequest
-	(*TopicOffsetsResponse)(nil), // 7: log.v1.TopicOffsetsResponse
-	(*Topic)(nil),                // 8: log.v1.Topic
-	(*TopicPreview)(nil),         // 9: log.v1.TopicPreview
-	(*ListTopicsRequest)(nil),    // 10: log.v1.ListTopicsRequest
-	(*ListTopicsResponse)(nil),   // 11: log.v1.ListTopicsResponse
-	(*CreateTopicRequest)(nil),   // 12: log.v1.CreateTopicRequest
-	(*SetTopicRequest)(nil),      // 13: log.v1.SetTopicRequest
-	(*TopicChange)(nil),          // 14: log.v1.TopicChange
-	(*TrimTopicRequest)(nil),     // 15: log.v1.TrimTopicRequest
-	(*DeleteTopicRequest)(nil),   // 16: log.v1.DeleteTopicRequest
-	(*DeleteTopicResponse)(nil),  // 17: log.v1.DeleteTopicResponse
-	(*EraseRequest)(nil),         // 18: log.v1.EraseRequest
-	(*OffsetRange)(nil),          // 19: log.v1.OffsetRange
-	(*EraseResponse)(nil),        // 20: log.v1.EraseResponse
-	(*GetErasureRequest)(nil),    // 21: log.v1.GetErasureRequest
-	(*GetErasureResponse)(nil),   // 22: log.v1.GetErasureResponse
-	(*DeadLetters)(nil),          // 23: log.v1.DeadLetters
-	(*PendingMember)(nil),        // 24: log.v1.PendingMember
-	(*Record)(nil),               // 25: log.v1.Record
-	(*Placement)(nil),            // 26: log.v1.Placement
-	(*TopicRange)(nil),           // 27: log.v1.TopicRange
-	(*CommitRequest)(nil),        // 28: log.v1.CommitRequest
-	(*RewindCursorRequest)(nil),  // 29: log.v1.RewindCursorRequest
-	(*ListConsumersRequest)(nil), // 30: log.v1.ListConsumersRequest
-	(*DeleteCursorRequest)(nil),  // 31: log.v1.DeleteCursorRequest
-	(*ReceiveRequest)(nil),       // 32: log.v1.ReceiveRequest
-	(*AckRequest)(nil),           // 33: log.v1.AckRequest
-	(*SetQueueRequest)(nil),      // 34: log.v1.SetQueueRequest
-	(*DeleteQueueRequest)(nil),   // 35: log.v1.DeleteQueueRequest
-	(*ProduceResponse)(nil),      // 36: log.v1.ProduceResponse
-	(*ConsumeResponse)(nil),      // 37: log.v1.ConsumeResponse
-	(*CommitResponse)(nil),       // 38: log.v1.CommitResponse
-	(*Cursor)(nil),               // 39: log.v1.Cursor
-	(*ListCursorsResponse)(nil),  // 40: log.v1.ListCursorsResponse
-	(*DeleteCursorResponse)(nil), // 41: log.v1.DeleteCursorResponse
-	(*ReceiveResponse)(nil),      // 42: log.v1.ReceiveResponse
-	(*AckResponse)(nil),          // 43: log.v1.AckResponse
-	(*Queue)(nil),                // 44: log.v1.Queue
-	(*ListQueuesResponse)(nil),   // 45: log.v1.ListQueuesResponse
-	(*DeleteQueueResponse)(nil),  // 46: log.v1.DeleteQueueResponse
+	(Compression)(0),             // 1: log.v1.Compression
+	(*TopicProduceRequest)(nil),  // 2: log.v1.TopicProduceRequest
+	(*ProduceBatchRequest)(nil),  // 3: log.v1.ProduceBatchRequest
+	(*TopicRecords)(nil),         // 4: log.v1.TopicRecords
+	(*ProduceBatchResponse)(nil), // 5: log.v1.ProduceBatchResponse
+	(*TopicConsumeRequest)(nil),  // 6: log.v1.TopicConsumeRequest
+	(*TopicOffsetsRequest)(nil),  // 7: log.v1.TopicOffsetsRequest
+	(*TopicOffsetsResponse)(nil), // 8: log.v1.TopicOffsetsResponse
+	(*Topic)(nil),                // 9: log.v1.Topic
+	(*TopicPreview)(nil),         // 10: log.v1.TopicPreview
+	(*ListTopicsRequest)(nil),    // 11: log.v1.ListTopicsRequest
+	(*ListTopicsResponse)(nil),   // 12: log.v1.ListTopicsResponse
+	(*CreateTopicRequest)(nil),   // 13: log.v1.CreateTopicRequest
+	(*SetTopicRequest)(nil),      // 14: log.v1.SetTopicRequest
+	(*TopicChange)(nil),          // 15: log.v1.TopicChange
+	(*TrimTopicRequest)(nil),     // 16: log.v1.TrimTopicRequest
+	(*DeleteTopicRequest)(nil),   // 17: log.v1.DeleteTopicRequest
+	(*DeleteTopicResponse)(nil),  // 18: log.v1.DeleteTopicResponse
+	(*EraseRequest)(nil),         // 19: log.v1.EraseRequest
+	(*OffsetRange)(nil),          // 20: log.v1.OffsetRange
+	(*EraseResponse)(nil),        // 21: log.v1.EraseResponse
+	(*GetErasureRequest)(nil),    // 22: log.v1.GetErasureRequest
+	(*GetErasureResponse)(nil),   // 23: log.v1.GetErasureResponse
+	(*DeadLetters)(nil),          // 24: log.v1.DeadLetters
+	(*PendingMember)(nil),        // 25: log.v1.PendingMember
+	(*Record)(nil),               // 26: log.v1.Record
+	(*Placement)(nil),            // 27: log.v1.Placement
+	(*TopicRange)(nil),           // 28: log.v1.TopicRange
+	(*CommitRequest)(nil),        // 29: log.v1.CommitRequest
+	(*RewindCursorRequest)(nil),  // 30: log.v1.RewindCursorRequest
+	(*ListConsumersRequest)(nil), // 31: log.v1.ListConsumersRequest
+	(*DeleteCursorRequest)(nil),  // 32: log.v1.DeleteCursorRequest
+	(*ReceiveRequest)(nil),       // 33: log.v1.ReceiveRequest
+	(*AckRequest)(nil),           // 34: log.v1.AckRequest
+	(*SetQueueRequest)(nil),      // 35: log.v1.SetQueueRequest
+	(*DeleteQueueRequest)(nil),   // 36: log.v1.DeleteQueueRequest
+	(*ProduceResponse)(nil),      // 37: log.v1.ProduceResponse
+	(*ConsumeResponse)(nil),      // 38: log.v1.ConsumeResponse
+	(*CommitResponse)(nil),       // 39: log.v1.CommitResponse
+	(*Cursor)(nil),               // 40: log.v1.Cursor
+	(*ListCursorsResponse)(nil),  // 41: log.v1.ListCursorsResponse
+	(*DeleteCursorResponse)(nil), // 42: log.v1.DeleteCursorResponse
+	(*ReceiveResponse)(nil),      // 43: log.v1.ReceiveResponse
+	(*AckResponse)(nil),          // 44: log.v1.AckResponse
+	(*Queue)(nil),                // 45: log.v1.Queue
+	(*ListQueuesResponse)(nil),   // 46: log.v1.ListQueuesResponse
+	(*DeleteQueueResponse)(nil),  // 47: log.v1.DeleteQueueResponse
 }
 var file_log_v1_topics_proto_depIdxs = []int32{
-	25, // 0: log.v1.TopicProduceRequest.record:type_name -> log.v1.Record
-	3,  // 1: log.v1.ProduceBatchRequest.parts:type_name -> log.v1.TopicRecords
-	25, // 2: log.v1.TopicRecords.records:type_name -> log.v1.Record
-	26, // 3: log.v1.ProduceBatchResponse.placements:type_name -> log.v1.Placement
-	27, // 4: log.v1.TopicConsumeRequest.all_partitions:type_name -> log.v1.TopicRange
+	26, // 0: log.v1.TopicProduceRequest.record:type_name -> log.v1.Record
+	4,  // 1: log.v1.ProduceBatchRequest.parts:type_name -> log.v1.TopicRecords
+	26, // 2: log.v1.TopicRecords.records:type_name -> log.v1.Record
+	27, // 3: log.v1.ProduceBatchResponse.placements:type_name -> log.v1.Placement
+	28, // 4: log.v1.TopicConsumeRequest.all_partitions:type_name -> log.v1.TopicRange
 	0,  // 5: log.v1.Topic.keys:type_name -> log.v1.KeyMode
-	9,  // 6: log.v1.Topic.preview:type_name -> log.v1.TopicPreview
-	8,  // 7: log.v1.ListTopicsResponse.topics:type_name -> log.v1.Topic
-	0,  // 8: log.v1.CreateTopicRequest.keys:type_name -> log.v1.KeyMode
-	0,  // 9: log.v1.SetTopicRequest.keys:type_name -> log.v1.KeyMode
-	14, // 10: log.v1.SetTopicRequest.preview:type_name -> log.v1.TopicChange
-	0,  // 11: log.v1.TopicChange.keys:type_name -> log.v1.KeyMode
-	8,  // 12: log.v1.DeleteTopicResponse.holds_most:type_name -> log.v1.Topic
-	19, // 13: log.v1.EraseRequest.ranges:type_name -> log.v1.OffsetRange
-	24, // 14: log.v1.GetErasureResponse.pending:type_name -> log.v1.PendingMember
-	23, // 15: log.v1.GetErasureResponse.dead_letters:type_name -> log.v1.DeadLetters
-	1,  // 16: log.v1.Topics.Produce:input_type -> log.v1.TopicProduceRequest
-	2,  // 17: log.v1.Topics.ProduceBatch:input_type -> log.v1.ProduceBatchRequest
-	1,  // 18: log.v1.Topics.ProduceStream:input_type -> log.v1.TopicProduceRequest
-	3,  // 19: log.v1.Topics.ProduceBatchStream:input_type -> log.v1.TopicRecords
-	5,  // 20: log.v1.Topics.Consume:input_type -> log.v1.TopicConsumeRequest
-	5,  // 21: log.v1.Topics.ConsumeStream:input_type -> log.v1.TopicConsumeRequest
-	6,  // 22: log.v1.Topics.GetOffsets:input_type -> log.v1.TopicOffsetsRequest
-	10, // 23: log.v1.Topics.ListTopics:input_type -> log.v1.ListTopicsRequest
-	12, // 24: log.v1.Topics.CreateTopic:input_type -> log.v1.CreateTopicRequest
-	13, // 25: log.v1.Topics.SetTopic:input_type -> log.v1.SetTopicRequest
-	15, // 26: log.v1.Topics.TrimTopic:input_type -> log.v1.TrimTopicRequest
-	16, // 27: log.v1.Topics.DeleteTopic:input_type -> log.v1.DeleteTopicRequest
-	18, // 28: log.v1.Topics.Erase:input_type -> log.v1.EraseRequest
-	21, // 29: log.v1.Topics.GetErasure:input_type -> log.v1.GetErasureRequest
-	28, // 30: log.v1.Topics.Commit:input_type -> log.v1.CommitRequest
-	29, // 31: log.v1.Topics.RewindCursor:input_type -> log.v1.RewindCursorRequest
-	30, // 32: log.v1.Topics.ListCursors:input_type -> log.v1.ListConsumersRequest
-	31, // 33: log.v1.Topics.DeleteCursor:input_type -> log.v1.DeleteCursorRequest
-	32, // 34: log.v1.Topics.Receive:input_type -> log.v1.ReceiveRequest
-	33, // 35: log.v1.Topics.Ack:input_type -> log.v1.AckRequest
-	33, // 36: log.v1.Topics.AckStream:input_type -> log.v1.AckRequest
-	34, // 37: log.v1.Topics.SetQueue:input_type -> log.v1.SetQueueRequest
-	30, // 38: log.v1.Topics.ListQueues:input_type -> log.v1.ListConsumersRequest
-	35, // 39: log.v1.Topics.DeleteQueue:input_type -> log.v1.DeleteQueueRequest
-	36, // 40: log.v1.Topics.Produce:output_type -> log.v1.ProduceResponse
-	4,  // 41: log.v1.Topics.ProduceBatch:output_type -> log.v1.ProduceBatchResponse
-	36, // 42: log.v1.Topics.ProduceStream:output_type -> log.v1.ProduceResponse
-	4,  // 43: log.v1.Topics.ProduceBatchStream:output_type -> log.v1.ProduceBatchResponse
-	37, // 44: log.v1.Topics.Consume:output_type -> log.v1.ConsumeResponse
-	37, // 45: log.v1.Topics.ConsumeStream:output_type -> log.v1.ConsumeResponse
-	7,  // 46: log.v1.Topics.GetOffsets:output_type -> log.v1.TopicOffsetsResponse
-	11, // 47: log.v1.Topics.ListTopics:output_type -> log.v1.ListTopicsResponse
-	8,  // 48: log.v1.Topics.CreateTopic:output_type -> log.v1.Topic
-	8,  // 49: log.v1.Topics.SetTopic:output_type -> log.v1.Topic
-	8,  // 50: log.v1.Topics.TrimTopic:output_type -> log.v1.Topic
-	17, // 51: log.v1.Topics.DeleteTopic:output_type -> log.v1.DeleteTopicResponse
-	20, // 52: log.v1.Topics.Erase:output_type -> log.v1.EraseResponse
-	22, // 53: log.v1.Topics.GetErasure:output_type -> log.v1.GetErasureResponse
-	38, // 54: log.v1.Topics.Commit:output_type -> log.v1.CommitResponse
-	39, // 55: log.v1.Topics.RewindCursor:output_type -> log.v1.Cursor
-	40, // 56: log.v1.Topics.ListCursors:output_type -> log.v1.ListCursorsResponse
-	41, // 57: log.v1.Topics.DeleteCursor:output_type -> log.v1.DeleteCursorResponse
-	42, // 58: log.v1.Topics.Receive:output_type -> log.v1.ReceiveResponse
-	43, // 59: log.v1.Topics.Ack:output_type -> log.v1.AckResponse
-	43, // 60: log.v1.Topics.AckStream:output_type -> log.v1.AckResponse
-	44, // 61: log.v1.Topics.SetQueue:output_type -> log.v1.Queue
-	45, // 62: log.v1.Topics.ListQueues:output_type -> log.v1.ListQueuesResponse
-	46, // 63: log.v1.Topics.DeleteQueue:output_type -> log.v1.DeleteQueueResponse
-	40, // [40:64] is the sub-list for method output_type
-	16, // [16:40] is the sub-list for method input_type
-	16, // [16:16] is the sub-list for extension type_name
-	16, // [16:16] is the sub-list for extension extendee
-	0,  // [0:16] is the sub-list for field type_name
+	10, // 6: log.v1.Topic.preview:type_name -> log.v1.TopicPreview
+	1,  // 7: log.v1.Topic.compression:type_name -> log.v1.Compression
+	9,  // 8: log.v1.ListTopicsResponse.topics:type_name -> log.v1.Topic
+	0,  // 9: log.v1.CreateTopicRequest.keys:type_name -> log.v1.KeyMode
+	1,  // 10: log.v1.CreateTopicRequest.compression:type_name -> log.v1.Compression
+	0,  // 11: log.v1.SetTopicRequest.keys:type_name -> log.v1.KeyMode
+	15, // 12: log.v1.SetTopicRequest.preview:type_name -> log.v1.TopicChange
+	1,  // 13: log.v1.SetTopicRequest.compression:type_name -> log.v1.Compression
+	0,  // 14: log.v1.TopicChange.keys:type_name -> log.v1.KeyMode
+	1,  // 15: log.v1.TopicChange.compression:type_name -> log.v1.Compression
+	9,  // 16: log.v1.DeleteTopicResponse.holds_most:type_name -> log.v1.Topic
+	20, // 17: log.v1.EraseRequest.ranges:type_name -> log.v1.OffsetRange
+	25, // 18: log.v1.GetErasureResponse.pending:type_name -> log.v1.PendingMember
+	24, // 19: log.v1.GetErasureResponse.dead_letters:type_name -> log.v1.DeadLetters
+	2,  // 20: log.v1.Topics.Produce:input_type -> log.v1.TopicProduceRequest
+	3,  // 21: log.v1.Topics.ProduceBatch:input_type -> log.v1.ProduceBatchRequest
+	2,  // 22: log.v1.Topics.ProduceStream:input_type -> log.v1.TopicProduceRequest
+	4,  // 23: log.v1.Topics.ProduceBatchStream:input_type -> log.v1.TopicRecords
+	6,  // 24: log.v1.Topics.Consume:input_type -> log.v1.TopicConsumeRequest
+	6,  // 25: log.v1.Topics.ConsumeStream:input_type -> log.v1.TopicConsumeRequest
+	7,  // 26: log.v1.Topics.GetOffsets:input_type -> log.v1.TopicOffsetsRequest
+	11, // 27: log.v1.Topics.ListTopics:input_type -> log.v1.ListTopicsRequest
+	13, // 28: log.v1.Topics.CreateTopic:input_type -> log.v1.CreateTopicRequest
+	14, // 29: log.v1.Topics.SetTopic:input_type -> log.v1.SetTopicRequest
+	16, // 30: log.v1.Topics.TrimTopic:input_type -> log.v1.TrimTopicRequest
+	17, // 31: log.v1.Topics.DeleteTopic:input_type -> log.v1.DeleteTopicRequest
+	19, // 32: log.v1.Topics.Erase:input_type -> log.v1.EraseRequest
+	22, // 33: log.v1.Topics.GetErasure:input_type -> log.v1.GetErasureRequest
+	29, // 34: log.v1.Topics.Commit:input_type -> log.v1.CommitRequest
+	30, // 35: log.v1.Topics.RewindCursor:input_type -> log.v1.RewindCursorRequest
+	31, // 36: log.v1.Topics.ListCursors:input_type -> log.v1.ListConsumersRequest
+	32, // 37: log.v1.Topics.DeleteCursor:input_type -> log.v1.DeleteCursorRequest
+	33, // 38: log.v1.Topics.Receive:input_type -> log.v1.ReceiveRequest
+	34, // 39: log.v1.Topics.Ack:input_type -> log.v1.AckRequest
+	34, // 40: log.v1.Topics.AckStream:input_type -> log.v1.AckRequest
+	35, // 41: log.v1.Topics.SetQueue:input_type -> log.v1.SetQueueRequest
+	31, // 42: log.v1.Topics.ListQueues:input_type -> log.v1.ListConsumersRequest
+	36, // 43: log.v1.Topics.DeleteQueue:input_type -> log.v1.DeleteQueueRequest
+	37, // 44: log.v1.Topics.Produce:output_type -> log.v1.ProduceResponse
+	5,  // 45: log.v1.Topics.ProduceBatch:output_type -> log.v1.ProduceBatchResponse
+	37, // 46: log.v1.Topics.ProduceStream:output_type -> log.v1.ProduceResponse
+	5,  // 47: log.v1.Topics.ProduceBatchStream:output_type -> log.v1.ProduceBatchResponse
+	38, // 48: log.v1.Topics.Consume:output_type -> log.v1.ConsumeResponse
+	38, // 49: log.v1.Topics.ConsumeStream:output_type -> log.v1.ConsumeResponse
+	8,  // 50: log.v1.Topics.GetOffsets:output_type -> log.v1.TopicOffsetsResponse
+	12, // 51: log.v1.Topics.ListTopics:output_type -> log.v1.ListTopicsResponse
+	9,  // 52: log.v1.Topics.CreateTopic:output_type -> log.v1.Topic
+	9,  // 53: log.v1.Topics.SetTopic:output_type -> log.v1.Topic
+	9,  // 54: log.v1.Topics.TrimTopic:output_type -> log.v1.Topic
+	18, // 55: log.v1.Topics.DeleteTopic:output_type -> log.v1.DeleteTopicResponse
+	21, // 56: log.v1.Topics.Erase:output_type -> log.v1.EraseResponse
+	23, // 57: log.v1.Topics.GetErasure:output_type -> log.v1.GetErasureResponse
+	39, // 58: log.v1.Topics.Commit:output_type -> log.v1.CommitResponse
+	40, // 59: log.v1.Topics.RewindCursor:output_type -> log.v1.Cursor
+	41, // 60: log.v1.Topics.ListCursors:output_type -> log.v1.ListCursorsResponse
+	42, // 61: log.v1.Topics.DeleteCursor:output_type -> log.v1.DeleteCursorResponse
+	43, // 62: log.v1.Topics.Receive:output_type -> log.v1.ReceiveResponse
+	44, // 63: log.v1.Topics.Ack:output_type -> log.v1.AckResponse
+	44, // 64: log.v1.Topics.AckStream:output_type -> log.v1.AckResponse
+	45, // 65: log.v1.Topics.SetQueue:output_type -> log.v1.Queue
+	46, // 66: log.v1.Topics.ListQueues:output_type -> log.v1.ListQueuesResponse
+	47, // 67: log.v1.Topics.DeleteQueue:output_type -> log.v1.DeleteQueueResponse
+	44, // [44:68] is the sub-list for method output_type
+	20, // [20:44] is the sub-list for method input_type
+	20, // [20:20] is the sub-list for extension type_name
+	20, // [20:20] is the sub-list for extension extendee
+	0,  // [0:20] is the sub-list for field type_name
 }
 
 func init() { file_log_v1_topics_proto_init() }
@@ -2461,7 +2579,7 @@ func file_log_v1_topics_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_log_v1_topics_proto_rawDesc), len(file_log_v1_topics_proto_rawDesc)),
-			NumEnums:      1,
+			NumEnums:      2,
 			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   1,

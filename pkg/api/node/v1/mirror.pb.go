@@ -567,8 +567,10 @@ type MirrorTopic struct {
 	// These two are as in BackupTopic, from format 5 on. Unlike compaction.doubtful_before, they cover topics without keys.
 	DoubtfulBefore uint64 `protobuf:"varint,28,opt,name=doubtful_before,json=doubtfulBefore,proto3" json:"doubtful_before,omitempty"`
 	RevivedBefore  uint64 `protobuf:"varint,29,opt,name=revived_before,json=revivedBefore,proto3" json:"revived_before,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// A log.v1.Compression.
+	Compression   uint32 `protobuf:"varint,31,opt,name=compression,proto3" json:"compression,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *MirrorTopic) Reset() {
@@ -811,6 +813,13 @@ func (x *MirrorTopic) GetRevivedBefore() uint64 {
 	return 0
 }
 
+func (x *MirrorTopic) GetCompression() uint32 {
+	if x != nil {
+		return x.Compression
+	}
+	return 0
+}
+
 // MirrorCompaction is how far a topic with keys is compacted.
 type MirrorCompaction struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -937,8 +946,10 @@ type MirrorOrigin struct {
 	// Each partition is a topic here, and has the count of all.
 	Partitions         uint32 `protobuf:"varint,16,opt,name=partitions,proto3" json:"partitions,omitempty"`
 	CompactionLagNanos int64  `protobuf:"varint,17,opt,name=compaction_lag_nanos,json=compactionLagNanos,proto3" json:"compaction_lag_nanos,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// A log.v1.Compression.
+	Compression   uint32 `protobuf:"varint,18,opt,name=compression,proto3" json:"compression,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *MirrorOrigin) Reset() {
@@ -1086,6 +1097,13 @@ func (x *MirrorOrigin) GetPartitions() uint32 {
 func (x *MirrorOrigin) GetCompactionLagNanos() int64 {
 	if x != nil {
 		return x.CompactionLagNanos
+	}
+	return 0
+}
+
+func (x *MirrorOrigin) GetCompression() uint32 {
+	if x != nil {
+		return x.Compression
 	}
 	return 0
 }
@@ -1720,7 +1738,8 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\rnext_topic_id\x18\x04 \x01(\x04R\vnextTopicId\x12\x18\n" +
 	"\aversion\x18\x05 \x01(\x04R\aversion\x12\x18\n" +
 	"\areached\x18\x06 \x01(\x04R\areached\x12\x14\n" +
-	"\x05exact\x18\a \x01(\bR\x05exact\"\xf5\t\n" +
+	"\x05exact\x18\a \x01(\bR\x05exact\"\x97\n" +
+	"\n" +
 	"\vMirrorTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x16\n" +
@@ -1757,7 +1776,8 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\x0ekafka_settings\x18\x1a \x01(\tR\rkafkaSettings\x12!\n" +
 	"\flargest_part\x18\x1b \x01(\rR\vlargestPart\x12'\n" +
 	"\x0fdoubtful_before\x18\x1c \x01(\x04R\x0edoubtfulBefore\x12%\n" +
-	"\x0erevived_before\x18\x1d \x01(\x04R\rrevivedBefore\x1a?\n" +
+	"\x0erevived_before\x18\x1d \x01(\x04R\rrevivedBefore\x12 \n" +
+	"\vcompression\x18\x1f \x01(\rR\vcompression\x1a?\n" +
 	"\x11CursorCleansEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\x1a@\n" +
@@ -1775,7 +1795,7 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\vmin_horizon\x18\x06 \x01(\x04R\n" +
 	"minHorizon\x12\x1d\n" +
 	"\n" +
-	"erased_end\x18\a \x01(\x04R\terasedEnd\"\x94\x04\n" +
+	"erased_end\x18\a \x01(\x04R\terasedEnd\"\xb6\x04\n" +
 	"\fMirrorOrigin\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x19\n" +
@@ -1798,7 +1818,8 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\n" +
 	"partitions\x18\x10 \x01(\rR\n" +
 	"partitions\x120\n" +
-	"\x14compaction_lag_nanos\x18\x11 \x01(\x03R\x12compactionLagNanos\"\xaa\x04\n" +
+	"\x14compaction_lag_nanos\x18\x11 \x01(\x03R\x12compactionLagNanos\x12 \n" +
+	"\vcompression\x18\x12 \x01(\rR\vcompression\"\xaa\x04\n" +
 	"\vReadRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1a\n" +

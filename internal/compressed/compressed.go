@@ -1,0 +1,69 @@
+// Package compressed turns records into Zstandard frames and back.
+//
+// The log, packs and the Go client all use these frames. So records that were compressed once can go from the leader to
+// their reader without being compressed again.
+package compressed
+
+import (
+	"errors"
+	"fmt"
+	"sync"
+
+	"github.com/klauspost/compress/zstd"
+)
+
+// Slack is spare capacity that lets Decode copy in whole words. Decode works without it, but is slower.
+const Slack = 16
+
+// windowBytes is how far back a frame may refer. An encoder holds about that much memory.
+const windowBytes = 256 << 10
+
+// ErrCorrupt means that frames do not decode, fail their checksum, or have another size than was stated.
+var ErrCorrupt = errors.New("compressed records are corrupt")
+
+// encoders holds *zstd.Encoder. A pool lets an idle process release their memory.
+var encoders = sync.Pool{New: func() any {
+	encoder, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithAllLitEntropyCompression(true),
+		zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(windowBytes), zstd.WithLowerEncoderMem(true))
+	if err != nil {
+		panic(err) // only wrong options fail
+	}
+	return encoder
+}}
+
+// decoders holds *zstd.Decoder. They never write beyond the capacity of their output, whatever size a frame claims.
+var decoders = sync.Pool{New: func() any {
+	decoder, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecodeAllCapLimit(true))
+	if err != nil {
+		panic(err) // only wrong options fail
+	}
+	return decoder
+}}
+
+// MaxBytes returns a size that the frame of so many bytes cannot exceed.
+func MaxBytes(size int) int { return size + size>>8 + 64 }
+
+// Append appends one frame with the records to dst. The frame has a checksum, and depends only on the records.
+func Append(dst, records []byte) []byte {
+	encoder := encoders.Get().(*zstd.Encoder)
+	defer encoders.Put(encoder)
+	return encoder.EncodeAll(records, dst)
+}
+
+// Decode fills dst with the contents of one or more frames, which must have exactly len(dst) bytes. It may overwrite up
+// to Slack bytes of dst's spare capacity. Its errors wrap ErrCorrupt.
+func Decode(dst, frames []byte) error {
+	decoder := decoders.Get().(*zstd.Decoder)
+	defer decoders.Put(decoder)
+	out, err := decoder.DecodeAll(frames, dst[:0:min(cap(dst), len(dst)+Slack)])
+	if err != nil {
+		return fmt.Errorf("%w: %w", ErrCorrupt, err)
+	}
+	if len(out) != len(dst) {
+		return fmt.Errorf("%w: they have %d bytes instead of %d", ErrCorrupt, len(out), len(dst))
+	}
+	if len(out) > 0 && &out[0] != &dst[0] { // the library does not promise to use the memory that it is given
+		copy(dst, out)
+	}
+	return nil
+}
