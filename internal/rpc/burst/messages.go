@@ -25,6 +25,10 @@ const (
 	MaxJoinedBytes = 32 << 10
 	// MaxJoined limits the calls, since a tiny record takes many times its size once it is decoded or has a done token.
 	MaxJoined = 512
+
+	// MaxLargeBytes and MaxLargeJoined replace these limits for a fast reader. See [Builder.Pace].
+	MaxLargeBytes  = 256 << 10
+	MaxLargeJoined = 4096
 )
 
 // prefixBytes is the size of what precedes each message in a gRPC stream:
@@ -112,11 +116,15 @@ func endOf(data []byte, at int) int {
 // Builder gathers a burst. The zero value is empty, and holds no memory.
 type Builder struct {
 	Account *membudget.Account // pays for each burst until it is freed; may be nil
+	// Pace is set if the reader has asked for large messages, and lasts as long as its stream. Join then makes them while
+	// the reader is fast and Account has spare memory. Take counts each burst towards it.
+	Pace *Pace
 
-	buf    *[]byte // from the pool; nil while count is 0
-	count  int
-	last   int // where the prefix of the last message begins
-	joined int // how many calls of Join have made the last message
+	buf     *[]byte // from the pool; nil while count is 0
+	count   int
+	last    int  // where the prefix of the last message begins
+	joined  int  // how many calls of Join have made the last message
+	isLarge bool // the limits for a fast reader apply to this burst
 }
 
 // Count returns the number of messages that were added since the last Take.
@@ -135,13 +143,25 @@ func (b *Builder) Add(size int, encode func([]byte) []byte) {
 
 // HasRoomToJoin is HasRoomFor for Join.
 func (b *Builder) HasRoomToJoin(size int) bool {
-	return b.count == 0 || b.joined < MaxJoined && len(*b.buf)+prefixBytes+size <= min(cap(*b.buf), MaxJoinedBytes)
+	calls, bytes := b.joinLimits()
+	return b.count == 0 || b.joined < calls && len(*b.buf)+prefixBytes+size <= min(cap(*b.buf), bytes)
+}
+
+func (b *Builder) joinLimits() (calls, bytes int) {
+	if b.isLarge {
+		return MaxLargeJoined, MaxLargeBytes
+	}
+	return MaxJoined, MaxJoinedBytes
 }
 
 // Join is like Add, but consecutive calls make one message.
 func (b *Builder) Join(size int, encode func([]byte) []byte) {
+	if b.count == 0 {
+		b.isLarge = b.Pace.IsFast() && b.Account.HasSpare(membudget.Streams)
+	}
 	if b.joined == 0 {
-		b.begin(max(MaxJoinedBytes, prefixBytes+size))
+		_, bytes := b.joinLimits()
+		b.begin(max(bytes, prefixBytes+size))
 	}
 	b.extend(encode)
 	b.joined++
@@ -175,7 +195,8 @@ func (b *Builder) Take() Messages {
 		return Messages{data: mem.SliceBuffer(nil)}
 	}
 	buf, count := b.buf, b.count
-	*b = Builder{Account: b.Account}
+	*b = Builder{Account: b.Account, Pace: b.Pace}
+	b.Pace.Note(len(*buf))
 	// The server limits a stream's queue by length, not by capacity, so a short burst must not keep a large buffer
 	// allocated.
 	if len(*buf) <= cap(*buf)/2 {
