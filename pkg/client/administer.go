@@ -66,6 +66,8 @@ type TopicSettings struct {
 	Partitions *uint32
 	// CompactionLag is how long compaction spares a record, in whole seconds. An erasure does not wait for it.
 	CompactionLag *time.Duration
+	// Compression is Zstd if the leader should compress large batches before it replicates them. It needs format 5.
+	Compression *logv1.Compression
 }
 
 // The values of [TopicSettings.Keys].
@@ -74,9 +76,16 @@ const (
 	KeysNewest  = logv1.KeyMode_KEY_MODE_NEWEST  // keep only the newest
 )
 
+// The values of [TopicSettings.Compression].
+const (
+	NoCompression = logv1.Compression_COMPRESSION_UNSPECIFIED // records are compressed only later, in the background
+	Zstd          = logv1.Compression_COMPRESSION_ZSTD        // the leader compresses large batches
+)
+
 func (s TopicSettings) request(topic string) (req *logv1.SetTopicRequest, err error) {
 	req = &logv1.SetTopicRequest{
 		Topic: topic, RetainBytes: s.RetainSize, KeepUnfinished: s.KeepUnfinished, Keys: s.Keys, AppendOnly: s.AppendOnly, Partitions: s.Partitions,
+		Compression: s.Compression,
 	}
 	if s.RetainAge != nil {
 		req.RetainSeconds, err = seconds("retain_seconds", *s.RetainAge)
@@ -102,7 +111,8 @@ func (t *Topic) Create(ctx context.Context, age time.Duration) (*logv1.Topic, er
 	return t.CreateWith(ctx, TopicSettings{RetainAge: &age})
 }
 
-// CreateWith is like Create, with any settings. Except for Partitions, one that is not zero needs the same permission as Set.
+// CreateWith is like Create, with any settings. Except for Partitions and Compression, one that is not zero needs the same
+// permission as Set.
 func (t *Topic) CreateWith(ctx context.Context, s TopicSettings) (*logv1.Topic, error) {
 	req, err := s.request(t.name)
 	if err != nil {

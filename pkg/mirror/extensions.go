@@ -27,7 +27,7 @@ func (c *comparison) stopInexpressible(p *pair) {
 		return
 	}
 	x := entry.Newest(
-		entry.RowExtension(p.name, apiconf.FromNode(p.source), ""),
+		entry.RowExtension(p.name, entry.EssentialConfig(apiconf.FromNode(p.source)), ""),
 		entry.SizeExtension(p.source.GetLargestPart()),
 		entry.SettingsExtension(record.KafkaSettings(p.source.GetKafkaSettings())),
 	)

@@ -11,6 +11,7 @@ import (
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/kafkaconf"
 )
 
 // The source and the target are upgraded separately. This file has what a mirror does while one of them is in a format
@@ -28,12 +29,16 @@ func (m *Mirror) hasLegacyCluster() bool {
 	return min(m.source.format, m.target.format) < entry.FormatTables
 }
 
-// configOf returns those settings of a topic in the source that the target can store.
+// configOf returns the settings of a topic in the source as the target stores them.
 func (c *comparison) configOf(t *nodev1.MirrorTopic) record.TopicConfig {
-	if c.target.GetFormat() < entry.FormatTables {
-		return entry.LegacyTopicConfig(apiconf.FromNode(t))
+	config := apiconf.FromNode(t)
+	switch format := c.target.GetFormat(); {
+	case format < entry.FormatTables:
+		return entry.LegacyTopicConfig(config)
+	case format < entry.Format5:
+		return entry.EssentialConfig(config)
 	}
-	return apiconf.FromNode(t)
+	return kafkaconf.AdoptCompression(config, c.kafkaSettingsOf(t)) // a source in format 4 has only Kafka's setting
 }
 
 // settingOfFormat3 names a setting of t without which its copy would be wrong, or returns "".

@@ -18,7 +18,7 @@ type TopicConfig struct {
 	AppendOnly     bool          // records leave only by RetainAge or an erasure, and name their writer
 	Partitions     uint32        // 0 for one, and never 1. All partitions of a topic have the same TopicConfig
 	CompactionLag  time.Duration // compaction spares younger records, except for an erasure
-	Compression    Compression
+	Compression    Compression   // applies to new records, and decides nothing about which are kept
 }
 
 // TopicFields selects fields of a TopicConfig. An update names the fields that it sets, so that concurrent updates of
@@ -35,11 +35,18 @@ const (
 	SetsAppendOnly
 	SetsPartitions
 	SetsCompactionLag
+	SetsCompression
 
-	AllTopicFields TopicFields = 1<<iota - 1
+	// KnownTopicFields selects every field.
+	KnownTopicFields TopicFields = 1<<iota - 1
+	// AllTopicFields selects the fields of format 4. It has no later ones, so that a program which passes it does not reset a
+	// property that it has never heard of.
+	AllTopicFields TopicFields = SetsCompactionLag<<1 - 1
 )
 
-var topicFieldNames = [...]string{"retain_age", "retain_size", "keep_unfinished", "keys", "tombstone_age", "append_only", "partitions", "compaction_lag"}
+var topicFieldNames = [...]string{
+	"retain_age", "retain_size", "keep_unfinished", "keys", "tombstone_age", "append_only", "partitions", "compaction_lag", "compression",
+}
 
 // String names the fields as a topic block does.
 func (f TopicFields) String() string {
@@ -78,12 +85,15 @@ func (c TopicConfig) With(update TopicConfig, fields TopicFields) TopicConfig {
 	if fields&SetsCompactionLag != 0 {
 		c.CompactionLag = update.CompactionLag
 	}
+	if fields&SetsCompression != 0 {
+		c.Compression = update.Compression
+	}
 	return c
 }
 
 // Diff returns the fields in which c and other differ.
 func (c TopicConfig) Diff(other TopicConfig) (fields TopicFields) {
-	for field := TopicFields(1); field&AllTopicFields != 0; field <<= 1 {
+	for field := TopicFields(1); field&KnownTopicFields != 0; field <<= 1 {
 		if c.With(other, field) != c {
 			fields |= field
 		}
@@ -110,6 +120,9 @@ func (c TopicConfig) Check() error {
 	}
 	if c.Partitions > MaxPartitions {
 		return &InvalidError{Field: "partitions", Why: fmt.Sprintf("must be from 1 to %d, not %d", MaxPartitions, c.Partitions)}
+	}
+	if _, err := ParseCompression(c.Compression.String()); err != nil {
+		return err
 	}
 	_, err := ParseKeyMode(c.Keys.String())
 	return err
@@ -205,12 +218,19 @@ func (c TopicConfig) String() string {
 	if c.CompactionLag > 0 {
 		text += ", compaction lag " + c.CompactionLag.String()
 	}
+	if c.Compression != NoCompression {
+		text += ", compression " + c.Compression.String()
+	}
 	return text
 }
 
 // LogPairs appends the selected properties to the keys and values of a log line.
 func (c TopicConfig) LogPairs(fields TopicFields, pairs ...any) []any {
-	for i, value := range []any{c.RetainAge, c.RetainSize, c.KeepUnfinished, c.Keys.String(), c.TombstoneAge, c.AppendOnly, c.PartitionCount(), c.CompactionLag} {
+	values := []any{
+		c.RetainAge, c.RetainSize, c.KeepUnfinished, c.Keys.String(), c.TombstoneAge, c.AppendOnly, c.PartitionCount(), c.CompactionLag,
+		c.Compression.String(),
+	}
+	for i, value := range values {
 		if fields&(1<<i) != 0 {
 			pairs = append(pairs, topicFieldNames[i], value)
 		}

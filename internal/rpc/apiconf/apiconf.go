@@ -17,6 +17,10 @@ import (
 // maxRetainSeconds is a hundred years.
 const maxRetainSeconds = 100 * 365 * 24 * 60 * 60
 
+// ProducersFields are the properties with which a topic can be created without the permission to manage it. All others decide
+// which records are deleted.
+const ProducersFields = record.SetsPartitions | record.SetsCompression
+
 // ClientMessage is a message of log.v1 with a topic's configuration.
 type ClientMessage interface {
 	GetRetainSeconds() uint64
@@ -27,6 +31,7 @@ type ClientMessage interface {
 	GetKeepUnfinished() bool
 	GetAppendOnly() bool
 	GetPartitions() uint32
+	GetCompression() logv1.Compression
 }
 
 // NodeMessage is a message of node.v1 with a topic's configuration.
@@ -39,6 +44,7 @@ type NodeMessage interface {
 	GetKeepUnfinished() bool
 	GetAppendOnly() bool
 	GetPartitions() uint32
+	GetCompression() uint32
 }
 
 // FromTopic returns the configuration in a message that a node has sent or accepted.
@@ -47,6 +53,7 @@ func FromTopic(m ClientMessage) record.TopicConfig {
 		RetainAge: time.Duration(m.GetRetainSeconds()) * time.Second, RetainSize: int64(m.GetRetainBytes()), KeepUnfinished: m.GetKeepUnfinished(),
 		Keys: record.KeyMode(m.GetKeys()), TombstoneAge: time.Duration(m.GetTombstoneSeconds()) * time.Second, AppendOnly: m.GetAppendOnly(),
 		Partitions: record.PartitionsField(m.GetPartitions()), CompactionLag: time.Duration(m.GetCompactionLagSeconds()) * time.Second,
+		Compression: record.Compression(m.GetCompression()),
 	}
 }
 
@@ -68,6 +75,9 @@ func FromRequest(m ClientMessage) (record.TopicConfig, error) {
 	if mode := m.GetKeys(); uint32(mode) > uint32(record.KeysNewest) {
 		return record.TopicConfig{}, apierr.Invalid{Field: "keys", Why: fmt.Sprintf("this version knows no mode %d", mode)}
 	}
+	if compression := m.GetCompression(); uint32(compression) > uint32(record.Zstd) {
+		return record.TopicConfig{}, apierr.Invalid{Field: "compression", Why: fmt.Sprintf("this version knows no compression %d; use COMPRESSION_ZSTD", compression)}
+	}
 	return FromTopic(m), nil
 }
 
@@ -75,7 +85,8 @@ func FromRequest(m ClientMessage) (record.TopicConfig, error) {
 func TopicFields(req *logv1.SetTopicRequest) record.TopicFields {
 	return ifSet(req.RetainSeconds, record.SetsRetainAge) | ifSet(req.RetainBytes, record.SetsRetainSize) |
 		ifSet(req.KeepUnfinished, record.SetsKeepUnfinished) | ifSet(req.Keys, record.SetsKeys) | ifSet(req.TombstoneSeconds, record.SetsTombstoneAge) |
-		ifSet(req.AppendOnly, record.SetsAppendOnly) | ifSet(req.Partitions, record.SetsPartitions) | ifSet(req.CompactionLagSeconds, record.SetsCompactionLag)
+		ifSet(req.AppendOnly, record.SetsAppendOnly) | ifSet(req.Partitions, record.SetsPartitions) | ifSet(req.CompactionLagSeconds, record.SetsCompactionLag) |
+		ifSet(req.Compression, record.SetsCompression)
 }
 
 // CreateRequest returns the request that creates a topic with the settings of req.
@@ -83,7 +94,7 @@ func CreateRequest(req *logv1.SetTopicRequest) *logv1.CreateTopicRequest {
 	return &logv1.CreateTopicRequest{
 		Topic: req.GetTopic(), RetainSeconds: req.GetRetainSeconds(), RetainBytes: req.GetRetainBytes(), KeepUnfinished: req.GetKeepUnfinished(),
 		Keys: req.GetKeys(), TombstoneSeconds: req.GetTombstoneSeconds(), AppendOnly: req.GetAppendOnly(),
-		Partitions: req.GetPartitions(), CompactionLagSeconds: req.GetCompactionLagSeconds(),
+		Partitions: req.GetPartitions(), CompactionLagSeconds: req.GetCompactionLagSeconds(), Compression: req.GetCompression(),
 	}
 }
 
@@ -93,6 +104,7 @@ func FromNode(m NodeMessage) record.TopicConfig {
 		RetainAge: time.Duration(m.GetRetainNanos()), RetainSize: m.GetRetainBytes(), KeepUnfinished: m.GetKeepUnfinished(),
 		Keys: record.KeyMode(m.GetKeys()), TombstoneAge: time.Duration(m.GetTombstoneNanos()), AppendOnly: m.GetAppendOnly(),
 		Partitions: record.PartitionsField(m.GetPartitions()), CompactionLag: time.Duration(m.GetCompactionLagNanos()),
+		Compression: record.Compression(m.GetCompression()),
 	}
 }
 
@@ -107,6 +119,7 @@ func Topic(c record.TopicConfig, m *logv1.Topic) *logv1.Topic {
 	m.CompactionLagSeconds = uint64((c.CompactionLag + time.Second - 1) / time.Second)
 	m.AppendOnly = c.AppendOnly
 	m.Partitions = c.Partitions
+	m.Compression = logv1.Compression(c.Compression)
 	return m
 }
 
@@ -120,6 +133,7 @@ func BackupTopic(c record.TopicConfig, m *nodev1.BackupTopic) *nodev1.BackupTopi
 	m.CompactionLagNanos = int64(c.CompactionLag)
 	m.AppendOnly = c.AppendOnly
 	m.Partitions = c.Partitions
+	m.Compression = uint32(c.Compression)
 	return m
 }
 
@@ -133,6 +147,7 @@ func MirrorTopic(c record.TopicConfig, m *nodev1.MirrorTopic) *nodev1.MirrorTopi
 	m.CompactionLagNanos = int64(c.CompactionLag)
 	m.AppendOnly = c.AppendOnly
 	m.Partitions = c.Partitions
+	m.Compression = uint32(c.Compression)
 	return m
 }
 
@@ -146,6 +161,7 @@ func MirrorOrigin(c record.TopicConfig, m *nodev1.MirrorOrigin) *nodev1.MirrorOr
 	m.CompactionLagNanos = int64(c.CompactionLag)
 	m.AppendOnly = c.AppendOnly
 	m.Partitions = c.Partitions
+	m.Compression = uint32(c.Compression)
 	return m
 }
 
@@ -194,7 +210,7 @@ func QueueSettings(c record.QueueConfig) *logv1.QueueSettings {
 	}
 }
 
-func ifSet[Value uint32 | uint64 | bool | string | logv1.KeyMode, Fields ~uint16 | ~uint32](optional *Value, field Fields) Fields {
+func ifSet[Value uint32 | uint64 | bool | string | logv1.KeyMode | logv1.Compression, Fields ~uint16 | ~uint32](optional *Value, field Fields) Fields {
 	if optional == nil {
 		return 0
 	}

@@ -23,6 +23,8 @@ func filled[Config record.TopicConfig | record.QueueConfig]() (c Config) {
 		switch {
 		case v.CanInt():
 			v.SetInt(int64(time.Hour))
+		case v.Type() == reflect.TypeFor[record.Compression]():
+			v.SetUint(uint64(record.Zstd))
 		case v.CanUint():
 			v.SetUint(2) // one partition is stored as 0
 		case v.Kind() == reflect.String:
@@ -36,8 +38,8 @@ func filled[Config record.TopicConfig | record.QueueConfig]() (c Config) {
 
 func TestEveryEncodingCarriesEachPropertyOfATopic(t *testing.T) {
 	c := filled[record.TopicConfig]()
-	require.Equal(t, record.AllTopicFields, c.NonZero())
-	require.Equal(t, c, record.TopicConfig{}.With(c, record.AllTopicFields))
+	require.Equal(t, record.KnownTopicFields, c.NonZero())
+	require.Equal(t, c, record.TopicConfig{}.With(c, record.KnownTopicFields))
 	require.Equal(t, c, c.With(record.TopicConfig{}, 0))
 
 	require.Equal(t, c, apiconf.FromTopic(apiconf.Topic(c, &logv1.Topic{})))
@@ -46,7 +48,7 @@ func TestEveryEncodingCarriesEachPropertyOfATopic(t *testing.T) {
 	require.Equal(t, c, apiconf.FromNode(apiconf.MirrorOrigin(c, &nodev1.MirrorOrigin{})))
 
 	require.Len(t, entry.AppendTopicConfig(nil, c), entry.TopicConfigSize)
-	for fields := record.TopicFields(1); fields <= record.AllTopicFields; fields++ {
+	for fields := record.TopicFields(1); fields <= record.KnownTopicFields; fields++ {
 		update := entry.TopicChange{Op: entry.Update, Name: "a", Config: c, Fields: fields}
 		stored, err := entry.DecodeControl(entry.ChangeTopic(update))
 		require.NoError(t, err)
@@ -86,7 +88,7 @@ func TestARequestSetsOnlyTheFieldsThatItHas(t *testing.T) {
 }
 
 func TestAPreviewCarriesEachPropertyAndSetsNone(t *testing.T) {
-	req := requestFor(filled[record.TopicConfig](), record.AllTopicFields)
+	req := requestFor(filled[record.TopicConfig](), record.KnownTopicFields)
 	preview := apiconf.PreviewRequest(req)
 	require.Zero(t, apiconf.TopicFields(preview))
 	require.Equal(t, filled[record.TopicConfig](), apiconf.FromTopic(apiconf.Previewed(preview)))

@@ -9,8 +9,12 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// newestFields came with format 4. A leader knows all of them or none.
-const newestFields = record.SetsAppendOnly | record.SetsPartitions | record.SetsCompactionLag
+// The fields that came with format 4 and with format 5. A leader knows all fields of a format or none.
+const (
+	format4Fields = record.SetsAppendOnly | record.SetsPartitions | record.SetsCompactionLag
+	format5Fields = record.SetsCompression
+	newestFields  = format4Fields | format5Fields
+)
 
 // Applied returns the response to req, or an error if the topic lacks a setting that released nodes ignore.
 func Applied(req ClientMessage, t *logv1.Topic) (*logv1.Topic, error) {
@@ -58,27 +62,37 @@ func SetTopic(req *logv1.SetTopicRequest, send Sender) (*logv1.Topic, error) {
 	return Applied(req, t)
 }
 
-// IsPreview reports whether req changes nothing on a leader of any version. One that ignores the preview also ignores append_only.
+// IsPreview reports whether req changes nothing on a leader of any version. One that ignores the preview also ignores append_only
+// and compression.
 func IsPreview(req *logv1.SetTopicRequest) bool {
-	return req.GetPreview() != nil && TopicFields(req)&^record.SetsAppendOnly == 0
+	return req.GetPreview() != nil && TopicFields(req)&^(record.SetsAppendOnly|record.SetsCompression) == 0
 }
 
 // CheckSupported returns an error if req has one of newestFields, and the leader would ignore it. Such a leader would still
 // create the topic or apply the other settings, and leave the records to the cluster's retention. The check changes nothing.
 func CheckSupported(topic string, req ClientMessage, send Sender) error {
 	asked := FromTopic(req).NonZero()
-	// Partitions alone need no permission to manage, as the check does. Applied finds a leader that ignores them.
-	if asked&newestFields == 0 || asked == record.SetsPartitions {
+	// The check needs the permission to manage, which such a creation does not. Applied finds a leader that ignores its fields.
+	_, isCreation := req.(*logv1.CreateTopicRequest)
+	if asked&newestFields == 0 || asked == record.SetsPartitions || isCreation && asked&^ProducersFields == 0 {
 		return nil
 	}
 	// A leader refuses any setting that it knows beside a preview, before it looks for the topic.
-	_, err := send(&logv1.SetTopicRequest{Topic: topic, Preview: &logv1.TopicChange{}, AppendOnly: new(true)})
+	probe := &logv1.SetTopicRequest{Topic: topic, Preview: &logv1.TopicChange{}}
+	lacking := asked & format5Fields
+	if lacking != 0 {
+		probe.Compression = logv1.Compression_COMPRESSION_ZSTD.Enum()
+	} else {
+		lacking = asked & format4Fields
+		probe.AppendOnly = new(true)
+	}
+	_, err := send(probe)
 	switch reason := apierr.ReasonOf(err); {
 	case reason == apierr.ReasonInvalid:
 		return nil
 	case err == nil, reason == apierr.ReasonTopicNotFound:
 		return apierr.Precondition{Why: fmt.Sprintf("nothing has changed for topic %q, since the leader's version of logd has no %s; "+
-			"upgrade all nodes, and run logd operator upgrade", topic, asked&newestFields)}
+			"upgrade all nodes, and run logd operator upgrade", topic, lacking)}
 	}
 	return err
 }

@@ -17,7 +17,7 @@ func requestFor(c record.TopicConfig, fields record.TopicFields) *logv1.SetTopic
 	return &logv1.SetTopicRequest{
 		Topic: "a", RetainSeconds: unlessZero(t.RetainSeconds), RetainBytes: unlessZero(t.RetainBytes), KeepUnfinished: unlessZero(t.KeepUnfinished),
 		Keys: unlessZero(t.Keys), TombstoneSeconds: unlessZero(t.TombstoneSeconds), AppendOnly: unlessZero(t.AppendOnly),
-		Partitions: unlessZero(t.Partitions), CompactionLagSeconds: unlessZero(t.CompactionLagSeconds),
+		Partitions: unlessZero(t.Partitions), CompactionLagSeconds: unlessZero(t.CompactionLagSeconds), Compression: unlessZero(t.Compression),
 	}
 }
 
@@ -63,14 +63,15 @@ func (l *fakeLeader) set(req *logv1.SetTopicRequest) (*logv1.Topic, error) {
 func TestAChangeIsOneEntryOrNoneWithEveryLeader(t *testing.T) {
 	c := filled[record.TopicConfig]()
 	const format3 = record.AllTopicFields &^ (record.SetsAppendOnly | record.SetsPartitions | record.SetsCompactionLag)
-	blocks := []record.TopicFields{0, record.AllTopicFields}
-	for field := record.TopicFields(1); field < record.AllTopicFields; field <<= 1 {
+	blocks := []record.TopicFields{0, record.KnownTopicFields}
+	for field := record.TopicFields(1); field < record.KnownTopicFields; field <<= 1 {
 		blocks = append(blocks, field)
 	}
 	for _, version := range []fakeLeader{
 		{known: record.SetsRetainAge}, {known: format3}, {known: format3, hasPreviews: true}, {known: record.AllTopicFields, hasPreviews: true},
+		{known: record.KnownTopicFields, hasPreviews: true},
 	} {
-		for fields := record.TopicFields(1); fields <= record.AllTopicFields; fields++ {
+		for fields := record.TopicFields(1); fields <= record.KnownTopicFields; fields++ {
 			for _, fixed := range blocks {
 				l := version
 				l.fixed = fixed
@@ -125,8 +126,17 @@ func TestIgnoredPartitionsAndLagsAreNoticed(t *testing.T) {
 		"has ignored partitions": {Partitions: new(uint32(2))},
 		"has no partitions":      {Partitions: new(uint32(2)), RetainBytes: new(uint64(1 << 20))},
 		"has no compaction_lag":  {CompactionLagSeconds: new(uint64(1))},
+		"has no compression":     {Compression: logv1.Compression_COMPRESSION_ZSTD.Enum(), RetainBytes: new(uint64(0))},
 	} {
 		_, err := apiconf.SetTopic(req, oldLeader)
 		require.ErrorContains(t, err, want)
 	}
+}
+
+// A producer may create such a topic, but may not send the check.
+func TestACreationWithCompressionIsCheckedAfterwards(t *testing.T) {
+	req := &logv1.CreateTopicRequest{Topic: "a", Partitions: 2, Compression: logv1.Compression_COMPRESSION_ZSTD}
+	require.NoError(t, apiconf.CheckSupported("a", req, nil))
+	_, err := apiconf.Applied(req, &logv1.Topic{Name: "a", Partitions: 2})
+	require.ErrorContains(t, err, "has ignored compression")
 }

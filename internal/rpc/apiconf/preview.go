@@ -7,7 +7,7 @@ func PreviewRequest(req *logv1.SetTopicRequest) *logv1.SetTopicRequest {
 	return &logv1.SetTopicRequest{Topic: req.GetTopic(), Preview: &logv1.TopicChange{
 		RetainSeconds: req.RetainSeconds, RetainBytes: req.RetainBytes, KeepUnfinished: req.KeepUnfinished,
 		Keys: req.Keys, TombstoneSeconds: req.TombstoneSeconds, AppendOnly: req.AppendOnly,
-		Partitions: req.Partitions, CompactionLagSeconds: req.CompactionLagSeconds,
+		Partitions: req.Partitions, CompactionLagSeconds: req.CompactionLagSeconds, Compression: req.Compression,
 	}}
 }
 
@@ -17,6 +17,6 @@ func Previewed(req *logv1.SetTopicRequest) *logv1.SetTopicRequest {
 	return &logv1.SetTopicRequest{
 		Topic: req.GetTopic(), RetainSeconds: c.RetainSeconds, RetainBytes: c.RetainBytes, KeepUnfinished: c.KeepUnfinished,
 		Keys: c.Keys, TombstoneSeconds: c.TombstoneSeconds, AppendOnly: c.AppendOnly,
-		Partitions: c.Partitions, CompactionLagSeconds: c.CompactionLagSeconds,
+		Partitions: c.Partitions, CompactionLagSeconds: c.CompactionLagSeconds, Compression: c.Compression,
 	}
 }

@@ -15,6 +15,7 @@ func TopicConfigFields(t *record.TopicConfig, c *row.Codec) {
 	c.Bool(6, &t.AppendOnly)
 	row.Int(c, 7, &t.Partitions)
 	row.Int(c, 8, &t.CompactionLag)
+	row.Int(c, 9, &t.Compression)
 }
 
 // QueueConfigFields is the stored form of a queue's configuration from format 3 on.

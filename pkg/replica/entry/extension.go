@@ -31,6 +31,8 @@ const (
 
 	// LargeExtension is a part above MaxBatchBytes. Older nodes could store it, but neither read, back up nor mirror it.
 	LargeExtension Extension = "a record above 1 MiB"
+	// CompressionExtension is the setting of a topic. Kafka's compression.type alone is none, since format 4 stores it.
+	CompressionExtension Extension = "compression"
 	// The next three are settings of a queue.
 	uniqueExtension      Extension = "unique"
 	skipOverlapExtension Extension = "skip_overlap"
@@ -48,7 +50,7 @@ const (
 // format5Extensions lists the extensions that need format 5. All others need format 4.
 var format5Extensions = []Extension{
 	LargeExtension, uniqueExtension, skipOverlapExtension, rateBurstExtension, appendTimeExtension,
-	wholeConditionExtension, TombstonesExtension, CheckedCutExtension,
+	wholeConditionExtension, TombstonesExtension, CheckedCutExtension, CompressionExtension,
 }
 
 // Format returns the oldest format that has x. For "", that is the format whose layouts the extensions add to.
@@ -89,6 +91,8 @@ func TopicExtension(c record.TopicConfig) Extension { return fieldsExtension(c.N
 
 func fieldsExtension(fields record.TopicFields) Extension {
 	switch {
+	case fields&record.SetsCompression != 0:
+		return CompressionExtension
 	case fields&record.SetsAppendOnly != 0:
 		return appendOnlyExtension
 	case fields&record.SetsPartitions != 0:
@@ -97,6 +101,13 @@ func fieldsExtension(fields record.TopicFields) Extension {
 		return lagExtension
 	}
 	return ""
+}
+
+// EssentialConfig returns c without the settings that a backup or a mirror's copy can lack, and still keep the same records. An
+// older program is not refused for those. Otherwise the switch to format 5 would stop the backups of Kafka's compressed topics.
+func EssentialConfig(c record.TopicConfig) record.TopicConfig {
+	c.Compression = record.NoCompression
+	return c
 }
 
 // SettingsExtension returns one of a topic's Kafka settings that needs format 5.
@@ -165,15 +176,14 @@ func (k *CopiedConsumer) Extension() Extension { return ConsumerExtension(&k.Pro
 
 // Extension returns a feature of c that needs format 4 or 5.
 func (c *TopicChange) Extension() Extension {
+	var origin Extension
 	switch {
-	case SettingsExtension(c.KafkaSettings) != "":
-		return SettingsExtension(c.KafkaSettings)
 	case c.AppendOnlyFrom != 0:
-		return appendOnlyExtension
+		origin = appendOnlyExtension
 	case c.IsKafka, c.KafkaSettings != "":
-		return kafkaExtension
+		origin = kafkaExtension
 	}
-	return Newest(fieldsExtension(c.Fields|c.Config.NonZero()), NameExtension(c.Name))
+	return Newest(SettingsExtension(c.KafkaSettings), origin, fieldsExtension(c.Fields|c.Config.NonZero()), NameExtension(c.Name))
 }
 
 // Extension returns a feature of c that needs format 4 or 5, and the topic that uses it. The switch itself has none.

@@ -39,7 +39,7 @@ func (t Topic) Replace(edits []Edit) (Topic, error) {
 }
 
 // Alter returns the topic after the edits. It changes only the native settings that depend on an edited pair. An error
-// names the refused setting.
+// names the refused setting. The result may have a compression, which a cluster before format 5 must leave out.
 func (t Topic) Alter(edits []Edit) (Topic, error) {
 	p := t.pairs()
 	_, hadSizePair := p[retentionBytes]
@@ -74,6 +74,9 @@ func (t Topic) Alter(edits []Edit) (Topic, error) {
 		}
 	}
 	c := cleanup.setLimits(cleanup.apply(t.Config), p.native(), fields)
+	if _, isEdited := isDeleted[compressionType]; isEdited {
+		c.Compression = p.compression()
+	}
 	asksForDefault := isDeleted[retentionMs] || isDeleted[retentionBytes] && hadSizePair
 	if t.Config.HasOwnRetention() && !c.HasOwnRetention() && !asksForDefault {
 		// The call only lifts a limit. Without any of its own, the topic would lose records by the cluster's limits.

@@ -61,7 +61,7 @@ var definitions = []definition{
 	{cleanupPolicy, "delete", domain{typeList, normalizePolicy}},
 	{"compression.gzip.level", "-1", domain{typeInt, normalizeGzipLevel}},
 	{"compression.lz4.level", "9", between(typeInt, 1, 17)},
-	{"compression.type", "producer", oneOf("uncompressed", "zstd", "lz4", "snappy", "gzip", "producer")},
+	{compressionType, "producer", oneOf("uncompressed", zstd, "lz4", "snappy", "gzip", "producer")},
 	{"compression.zstd.level", "3", between(typeInt, -131072, 22)},
 	{tombstoneMs, "86400000", longFrom(0)},
 	{"errors.deadletterqueue.group.enable", "false", boolean},

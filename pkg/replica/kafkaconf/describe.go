@@ -28,6 +28,9 @@ func (t Topic) Describe(age time.Duration, clusterSize int64) []Setting {
 	if c.RetainSize > 0 {
 		applied[retentionBytes] = Setting{Value: strconv.FormatInt(c.RetainSize, 10), IsOwn: true}
 	}
+	if c.Compression == record.Zstd {
+		applied[compressionType] = Setting{Value: zstd, IsOwn: true}
+	}
 	if t.isLimitedBy(clusterSize) {
 		delete(given, retentionBytes) // a -1 from before the cluster had a size protects nothing
 		applied[retentionBytes] = Setting{Value: strconv.FormatInt(clusterSize, 10)}

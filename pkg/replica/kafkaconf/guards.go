@@ -48,6 +48,9 @@ func limitIn(settings record.KafkaSettings, name string, fallback int64) int64 {
 
 // AppliedFromFormat5 returns, as name=value, those of a topic's settings that have no effect before format 5, and have one then.
 func AppliedFromFormat5(settings record.KafkaSettings) (lines []string) {
+	if AsksForCompression(settings) {
+		lines = append(lines, compressionType+"="+zstd)
+	}
 	for _, name := range []string{decompressedSetting, maxMessageSetting, afterSetting, beforeSetting} {
 		d, _ := lookUp(name)
 		n, isGiven := numberIn(settings, name)

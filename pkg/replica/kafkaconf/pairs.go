@@ -151,6 +151,9 @@ func (p pairs) follow(c record.TopicConfig, changed record.TopicFields) {
 			delete(p, l.name)
 		}
 	}
+	if changed&record.SetsCompression != 0 && p.compression() != c.Compression {
+		delete(p, compressionType)
+	}
 }
 
 // Follow returns the pairs that a topic keeps when a native call changes its configuration, by the rules of format 4.

@@ -180,12 +180,13 @@ func (s *Service) snapshot(ctx context.Context, req *nodev1.PlanBackupRequest, c
 	return snap, nil
 }
 
-// checkVersion refuses a released program that would silently drop a setting of the topic, or its pinned records.
+// checkVersion refuses a released program that would silently drop an essential setting of the topic, or its pinned records.
 func checkVersion(t *catalog.Topic, req *nodev1.PlanBackupRequest) error {
-	if err := checkExtension(entry.RowExtension(t.Name, t.Config, t.KafkaSettings), t.Name, req.GetExportVersion()); err != nil {
+	essential := entry.EssentialConfig(t.Config)
+	if err := checkExtension(entry.RowExtension(t.Name, essential, t.KafkaSettings), t.Name, req.GetExportVersion()); err != nil {
 		return err
 	}
-	if req.GetExportVersion() < export.VersionJobs && (t.Config != record.TopicConfig{RetainAge: t.Config.RetainAge} || t.HasPins()) {
+	if req.GetExportVersion() < export.VersionJobs && (essential != entry.LegacyTopicConfig(essential) || t.HasPins()) {
 		return apierr.Failed{Why: fmt.Sprintf("this version of logd backup cannot save topic %q, which has keys, retain_size or keep_unfinished: "+
 			"use a logd of the nodes' version", t.Name)}
 	}

@@ -89,7 +89,7 @@ func (s *Service) describe(ctx context.Context, req *nodev1.DescribeRequest, res
 		}
 		isOldMirror := consumers.detail == nodev1.QueueDetail_QUEUE_DETAIL_UNSPECIFIED
 		needsSettings := !t.IsCopy() || t.HasKeys()
-		if isOldMirror && needsSettings && t.Config != entry.LegacyTopicConfig(t.Config) {
+		if isOldMirror && needsSettings && entry.EssentialConfig(t.Config) != entry.LegacyTopicConfig(t.Config) {
 			// The mirror would drop the settings that it does not know, and the copy would keep other records.
 			return apierr.Failed{Why: fmt.Sprintf("topic %q has keys, retain_size or keep_unfinished, which this version of logd mirror cannot copy: "+
 				"use a logd of the nodes' version", t.Name)}
@@ -126,7 +126,7 @@ func (s *snapshot) consumersOf(t *catalog.Topic) []*machine.Consumer {
 
 // extensionOf returns a setting of t or its queues that needs format 4.
 func (s *snapshot) extensionOf(t *catalog.Topic) entry.Extension {
-	x := entry.RowExtension(t.Name, t.Config, t.KafkaSettings)
+	x := entry.RowExtension(t.Name, entry.EssentialConfig(t.Config), t.KafkaSettings)
 	for _, c := range s.consumersOf(t) {
 		x = cmp.Or(x, c.Extension())
 	}

@@ -147,7 +147,7 @@ func (r *mirrorStream) rewind(t catalog.Topic, offset record.Offset) error {
 // refuseOldTarget returns an error if an older mirror or target would copy t wrongly.
 func (r *mirrorStream) refuseOldTarget(t *catalog.Topic) error {
 	var why string
-	switch x := entry.Newest(entry.RowExtension(t.Name, t.Config, ""), entry.SettingsExtension(t.KafkaSettings)); {
+	switch x := entry.Newest(entry.RowExtension(t.Name, entry.EssentialConfig(t.Config), ""), entry.SettingsExtension(t.KafkaSettings)); {
 	case x != "" && int(r.format) < x.Format():
 		why = string(x) + ", which its copy would lack"
 	case r.dones == nil && t.HasKeys():

@@ -138,7 +138,15 @@ func (c *kafkaChange) configure(ctx context.Context, t *catalog.Topic, req *node
 	if err := c.checkFormat(to); err != nil {
 		return err
 	}
-	return c.update(ctx, t, to.LeaveClusterSize(c.Retention().GetBytes(), edits))
+	return c.update(ctx, t, c.fitFormat(to).LeaveClusterSize(c.Retention().GetBytes(), edits))
+}
+
+// fitFormat leaves out the native compression before format 5. Format 4 accepts compression.type=zstd, and the switch applies it.
+func (c *kafkaChange) fitFormat(t kafkaconf.Topic) kafkaconf.Topic {
+	if c.Catalog.Format() < entry.CompressionExtension.Format() {
+		t.Config.Compression = record.NoCompression
+	}
+	return t
 }
 
 // checkFormat anticipates the gate's refusal of a setting that needs format 5, since a validation proposes no entry.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/logd-io/logd/internal/rpc/apiconf"
 	"github.com/logd-io/logd/internal/rpc/kafkaerr"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -49,6 +50,7 @@ func (c *kafkaChange) create(ctx context.Context, req *nodev1.ChangeTopicsReques
 		return err
 	}
 	wanted, invalid := newKafkaTopic(req, c.Retention().GetBytes())
+	wanted = c.fitFormat(wanted)
 	// Applications create their topics at each start, and go on if those exist. So that comes before other refusals.
 	switch {
 	case errors.Is(err, catalog.ErrNotFound):
@@ -128,7 +130,7 @@ func (c *kafkaChange) isUnwritten() bool {
 // checkCreation returns the refusals that need no entry. Clients repeat a refused creation many times a second.
 func (c *kafkaChange) checkCreation(change *entry.TopicChange) error {
 	usage := c.Catalog.Usage()
-	switch native := change.Config.NonZero() &^ record.SetsPartitions; {
+	switch native := change.Config.NonZero() &^ apiconf.ProducersFields; {
 	case native != 0 && !c.isManager():
 		// Settings decide which records are deleted, so the permission to produce is not enough.
 		return c.by.DenyAdmin(fmt.Sprintf("setting %s of topic %q", native, c.name), c.name)

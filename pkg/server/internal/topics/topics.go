@@ -61,7 +61,7 @@ func (s *Service) CreateTopic(ctx context.Context, req *logv1.CreateTopicRequest
 	}
 	config, err := apiconf.FromRequest(req)
 	creator := by.Creator(record.Part{Topic: name})
-	settings := config.NonZero() &^ record.SetsPartitions
+	settings := config.NonZero() &^ apiconf.ProducersFields
 	isManager := by.Grant.Can(name, authz.Admin, authz.Manage)
 	switch {
 	case err != nil:
