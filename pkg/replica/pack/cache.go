@@ -20,7 +20,7 @@ type cache[T Batch | Chunk] struct {
 
 const (
 	cacheBytes = 8 << 20
-	rowBytes   = 96 // about the size of a Batch or a Chunk
+	rowBytes   = 104 // about the size of a Batch or a Chunk
 )
 
 type frameID struct {

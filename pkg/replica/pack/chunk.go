@@ -1,8 +1,9 @@
 // Package pack writes, verifies and reads the immutable files that hold a cluster's older records.
 // It belongs to the replica's store layer.
 //
-// A chunk is one zstd frame with about 64 KiB of one topic's batches. A pack is a file of chunks and nothing else, so any
-// zstd program decompresses it. A run is the packs of one range of positions, with an index file that finds their chunks.
+// A chunk has about 64 KiB of one topic's batches, in one zstd frame or split into two. A pack is a file of chunks and
+// nothing else, so any zstd program decompresses it. A run is the packs of one range of positions, with an index file that
+// finds their chunks.
 //
 // Not promised to importers outside this repository.
 package pack
@@ -45,12 +46,24 @@ type Batch struct {
 	Index       uint64 // of its entry
 	BytesBefore uint64 // as commitlog.Link.Bytes; it stays when the batch is cut
 	Done        string // the input that its atomic group finishes, as package catalog encodes it
+
+	// Compressed, unless nil, stands in for Records, and the batch is no hole. Only Flush and Verify accept such a batch.
+	Compressed *Compressed
+}
+
+// RecordBytes returns the size of the batch's records before compression.
+func (b *Batch) RecordBytes() int {
+	if b.Compressed != nil {
+		return b.Compressed.Size
+	}
+	return len(b.Records)
 }
 
 // filter removes from batches the records that a manifest.Rule no longer retains. One goroutine uses it.
 type filter struct {
-	ranges []manifest.Range
-	piece  Batch
+	ranges  []manifest.Range
+	piece   Batch
+	decoded []byte // the records of a batch that was compressed
 }
 
 // each calls take for each stretch of b that the rule retains, with placeholders for erased records. For example, if b
@@ -164,8 +177,9 @@ func (s *Span) retained(rule manifest.Rule) (count uint64, isWhole bool) {
 // position come from the Span.
 type deltas struct{ time, index, bytes uint64 }
 
-func (b *Batch) deltas() deltas {
-	return deltas{uint64(b.Timestamp), b.Index, b.BytesBefore + uint64(len(b.Records))}
+// deltas returns the values of b, whose records have that size.
+func (b *Batch) deltas(size uint64) deltas {
+	return deltas{uint64(b.Timestamp), b.Index, b.BytesBefore + size}
 }
 
 // draft collects the batches of a chunk.
@@ -173,19 +187,23 @@ type draft struct {
 	Span
 	last             deltas
 	headers, records []byte
+	hasHole          bool
 }
 
 func (d *draft) size() int { return len(d.headers) + len(d.records) }
 
+// add appends a batch. Of a compressed one, it takes only the header.
 func (d *draft) add(b *Batch) {
+	size := uint64(b.RecordBytes())
 	h := binary.AppendVarint(binary.AppendVarint(d.headers, int64(b.First-d.Next)), int64(b.Position-d.End))
-	h = binary.AppendUvarint(binary.AppendUvarint(h, uint64(b.Count)), uint64(len(b.Records)))
+	h = binary.AppendUvarint(binary.AppendUvarint(h, uint64(b.Count)), size)
 	for _, delta := range [...]uint64{uint64(b.Timestamp) - d.last.time, b.Index - d.last.index, b.BytesBefore - d.last.bytes} {
 		h = binary.AppendVarint(h, int64(delta))
 	}
 	d.headers = append(binary.AppendUvarint(h, uint64(len(b.Done))), b.Done...)
 	d.records = append(d.records, b.Records...)
-	d.last = b.deltas()
+	d.hasHole = d.hasHole || size == 0
+	d.last = b.deltas(size)
 	d.extend(b.span())
 }
 
@@ -227,33 +245,58 @@ func (p *parser) bytes(n uint64) (b []byte) {
 	return b
 }
 
+// headerReader reads the headers of a chunk.
+type headerReader struct {
+	parser
+	topic uint64
+	span  Span // of the batches so far
+	last  deltas
+}
+
+// readHeaders returns readers for the headers of a chunk, and for what follows them.
+func readHeaders(raw []byte) (h headerReader, records parser) {
+	records.rest = raw
+	h.topic = records.number()
+	h.rest = records.bytes(records.number())
+	return h, records
+}
+
+func (h *headerReader) hasNext() bool { return len(h.rest) > 0 }
+
+// next returns a batch without its records, and their size.
+func (h *headerReader) next() (b Batch, size uint64, _ error) {
+	b.Topic = h.topic
+	b.First = h.span.Next + record.Offset(h.delta())
+	b.Position = h.span.End + record.Position(h.delta())
+	b.Count = uint32(h.number())
+	size = h.number()
+	b.Timestamp = int64(h.last.time + h.delta())
+	b.Index = h.last.index + h.delta()
+	b.BytesBefore = h.last.bytes + h.delta()
+	b.Done = string(h.bytes(h.number()))
+	// Reads search a chunk by offset and by position, so both must ascend, without an empty batch or an overflow.
+	advances := b.Next() > b.First && b.PositionAfter() > b.Position
+	if h.hasFailed || !advances || !h.span.precedes(b.span()) {
+		return b, 0, errMalformed
+	}
+	h.last = b.deltas(size)
+	h.span.extend(b.span())
+	return b, size, nil
+}
+
 // decodeChunk appends the batches of a chunk, which refer to raw, and returns their span.
-func decodeChunk(dst []Batch, raw []byte) (_ []Batch, s Span, _ error) {
-	records := parser{rest: raw}
-	topic := records.number()
-	h := parser{rest: records.bytes(records.number())}
-	var last deltas
-	for len(h.rest) > 0 {
-		b := Batch{Topic: topic}
-		b.First = s.Next + record.Offset(h.delta())
-		b.Position = s.End + record.Position(h.delta())
-		b.Count = uint32(h.number())
-		b.Records = records.bytes(h.number())
-		b.Timestamp = int64(last.time + h.delta())
-		b.Index = last.index + h.delta()
-		b.BytesBefore = last.bytes + h.delta()
-		b.Done = string(h.bytes(h.number()))
-		// Reads search a chunk by offset and by position, so both must ascend, without an empty batch or an overflow.
-		advances := b.Next() > b.First && b.PositionAfter() > b.Position
-		if h.hasFailed || !advances || !s.precedes(b.span()) {
-			return nil, s, errMalformed
+func decodeChunk(dst []Batch, raw []byte) ([]Batch, Span, error) {
+	h, records := readHeaders(raw)
+	for h.hasNext() {
+		b, size, err := h.next()
+		if err != nil {
+			return nil, h.span, err
 		}
+		b.Records = records.bytes(size)
 		dst = append(dst, b)
-		last = b.deltas()
-		s.extend(b.span())
 	}
-	if records.hasFailed || len(records.rest) > 0 || s.Count == 0 {
-		return nil, s, errMalformed
+	if records.hasFailed || len(records.rest) > 0 || h.span.Count == 0 {
+		return nil, h.span, errMalformed
 	}
-	return dst, s, nil
+	return dst, h.span, nil
 }

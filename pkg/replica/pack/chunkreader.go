@@ -14,11 +14,12 @@ const bulkBytes = 2 * chunkBytes
 // those, it decompresses into the caller's memory and bypasses the cache. Caching the chunk would allocate, and push
 // out chunks that other readers do need again.
 type chunkReader struct {
-	s      *Store
-	run    *manifest.Run
-	buffer func(int) []byte // nil: all chunks go to the cache
-	memory []byte           // the unused part of what buffer has returned
-	buf    buffers
+	s       *Store
+	run     *manifest.Run
+	buffer  func(int) []byte // nil: all chunks go to the cache
+	memory  []byte           // the unused part of what buffer has returned
+	buf     buffers
+	headers []byte // of a chunk whose records stay compressed
 }
 
 var chunkReaders = sync.Pool{New: func() any { return new(chunkReader) }}
@@ -35,7 +36,7 @@ func (s *Store) newChunkReader(run *manifest.Run, maxBytes int, buffer func(int)
 
 func (r *chunkReader) close() {
 	clear(r.buf.batches) // they refer to the caller's memory
-	*r = chunkReader{buf: buffers{stored: r.buf.stored, batches: r.buf.batches[:0]}}
+	*r = chunkReader{buf: buffers{stored: r.buf.stored, batches: r.buf.batches[:0]}, headers: r.headers}
 	chunkReaders.Put(r)
 }
 
@@ -65,7 +66,7 @@ func (r *chunkReader) read(k *Chunk, maxBytes int) ([]Batch, error) {
 
 // bytesAfter returns the size of the further chunks that a read of maxBytes takes, if it begins with first.
 func (r *chunkReader) bytesAfter(first *Chunk, maxBytes int) (bytes int) {
-	left := int64(maxBytes) - (first.Raw - first.Headers)
+	left := int64(maxBytes) - first.recordBytes()
 	if left <= 0 {
 		return 0
 	}
@@ -74,7 +75,7 @@ func (r *chunkReader) bytesAfter(first *Chunk, maxBytes int) (bytes int) {
 			break
 		}
 		bytes += int(k.Raw)
-		left -= k.Raw - k.Headers
+		left -= k.recordBytes()
 	}
 	return bytes
 }

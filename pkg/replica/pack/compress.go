@@ -3,15 +3,18 @@ package pack
 import (
 	"github.com/klauspost/compress/zstd"
 
+	"github.com/logd-io/logd/internal/compressed"
 	"github.com/logd-io/logd/pkg/replica/manifest"
 )
 
 // outputChunk is a chunk on its way into a run.
 type outputChunk struct {
 	Chunk
-	raw    []byte         // nil: it needs no compression
-	frame  []byte         // the result of compressing raw, or a copied frame
-	reused *manifest.File // the pack in which it stays, or nil
+	raw     []byte // nil: it needs no compression
+	hasHole bool
+	fromLog Compressed     // if it has a Frame, that has the records, and raw has only what precedes them
+	frame   []byte         // the result of compressing raw, or a copied frame
+	reused  *manifest.File // the pack in which it stays, or nil
 }
 
 // newEncoder returns an encoder whose frames do not depend on its earlier ones.
@@ -20,8 +23,10 @@ func newEncoder() (*zstd.Encoder, error) {
 		zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(256<<10), zstd.WithLowerEncoderMem(true))
 }
 
-// maxStored returns a size that the frame of that many bytes cannot exceed.
-func maxStored(raw int64) int64 { return raw + raw>>8 + 64 }
+// maxStored returns a size that a chunk of that many bytes cannot exceed once it is compressed, even if it is split.
+func maxStored(raw int64) int64 {
+	return int64(guardBytes + compressed.MaxBytes(0) + compressed.MaxBytes(int(raw)))
+}
 
 // takeEncoder returns an encoder, which the caller puts back into w.encoders.
 func (w *writer) takeEncoder() *zstd.Encoder {
@@ -50,25 +55,68 @@ func (w *writer) compressGroup(g *group[outputChunk]) {
 			continue
 		}
 		if w.WithTimestamps {
-			k.MaxTimestamp = maxTimestamp(k.raw[k.Headers:], k.Newest)
+			k.MaxTimestamp = k.times().highest(k.Newest)
 		}
 		begin := len(g.out)
-		g.out = encoder.EncodeAll(k.raw, g.out)
+		if w.SplitsChunks && !k.hasHole && isWorthSplitting(k.Count, int(k.recordBytes())) {
+			g.out = k.appendSplit(g.out, encoder)
+		} else {
+			g.out = encoder.EncodeAll(k.raw, g.out)
+		}
 		k.frame = g.out[begin:]
 		k.Stored = int64(len(k.frame))
 	}
 }
 
+// times returns a summary of the chunk's records that may lack the Sum.
+func (k *outputChunk) times() Summary {
+	if k.fromLog.Frame != nil {
+		return k.fromLog.Summary
+	}
+	return summarizeTimes(k.raw[k.Headers:])
+}
+
+// appendSplit appends the guard and the two frames of a split chunk, and sets k.Prefix.
+func (k *outputChunk) appendSplit(dst []byte, encoder *zstd.Encoder) []byte {
+	begin := len(dst)
+	dst = append(dst, make([]byte, guardBytes)...)
+	dst = encoder.EncodeAll(k.raw[:k.Headers], dst)
+	k.Prefix = int64(len(dst) - begin)
+	if k.fromLog.Frame != nil {
+		dst = append(dst, k.fromLog.Frame...)
+	} else {
+		dst = encoder.EncodeAll(k.raw[k.Headers:], dst)
+	}
+	guard := guardOf(dst[begin+guardBytes:])
+	copy(dst[begin:], guard[:])
+	return dst
+}
+
 // seal empties the draft into a pipeline, and returns the chunk's size before compression.
 func (d *draft) seal(p *pipeline[outputChunk]) int64 {
-	k := outputChunk{Chunk: Chunk{Span: d.Span}}
+	k := d.takeChunk(p.open)
+	p.add(k, k.Raw)
+	return k.Raw
+}
+
+// sealWith is seal for a draft that has only the header of a compressed batch.
+func (d *draft) sealWith(records *Compressed, p *pipeline[outputChunk]) int64 {
+	k := d.takeChunk(p.open)
+	k.Raw += int64(records.Size)
+	k.fromLog = *records
+	k.fromLog.Frame = p.keep(records.Frame)
+	p.add(k, int64(len(records.Frame)))
+	return k.Raw
+}
+
+// takeChunk empties the draft into the memory of a group.
+func (d *draft) takeChunk(g *group[outputChunk]) outputChunk {
+	k := outputChunk{Chunk: Chunk{Span: d.Span}, hasHole: d.hasHole}
 	records := len(d.records)
-	g := p.open
 	begin := len(g.in)
 	g.in = d.take(g.in)
 	k.raw = g.in[begin:]
 	k.Raw = int64(len(k.raw))
 	k.Headers = k.Raw - int64(records)
-	p.add(k, k.Raw)
-	return k.Raw
+	return k
 }

@@ -23,7 +23,7 @@ func (d *digest) add(other digest) {
 
 // addBatch adds a batch that has already passed the rule's filter. In a topic with keys it hashes each record alone.
 func (d *digest) addBatch(b *Batch, rule *manifest.Rule) {
-	if b.Count == 1 || b.IsHole() || rule.Keys == record.NoKeys {
+	if rule.Keys == record.NoKeys || b.Count == 1 || b.IsHole() {
 		d.addHash(b)
 		return
 	}
@@ -35,8 +35,14 @@ func (d *digest) addBatch(b *Batch, rule *manifest.Rule) {
 }
 
 func (d *digest) addHash(b *Batch) {
+	var records uint64
+	if b.Compressed != nil {
+		records = b.Compressed.Sum
+	} else {
+		records = xxhash.Sum64(b.Records)
+	}
 	d.sum += hashOf(b.Topic, uint64(b.First), uint64(b.Position), uint64(b.Count), uint64(b.Timestamp), b.Index, b.BytesBefore,
-		xxhash.Sum64String(b.Done), xxhash.Sum64(b.Records))
+		xxhash.Sum64String(b.Done), records)
 }
 
 func (s *Span) hash() uint64 {

@@ -57,7 +57,9 @@ func (s *Store) Flush(t *Task, batches iter.Seq2[*Batch, error], from, to record
 			}
 		}
 		f.rule = t.Rules(b.Topic)
-		retained.each(b, &f.rule, f.collect)
+		if err := retained.eachOfLog(b, &f.rule, f.mayReuseFrame(b), f.collect); err != nil {
+			return swap, err
+		}
 	}
 	f.full.drain()
 	f.writeTopics()
@@ -76,6 +78,12 @@ type flusher struct {
 	falls    int
 }
 
+// mayReuseFrame reports whether b is compressed, and its frame would make a split chunk. Smaller batches are decoded,
+// since they compress better together.
+func (f *flusher) mayReuseFrame(b *Batch) bool {
+	return f.SplitsChunks && b.Compressed != nil && isWorthSplitting(uint64(b.Count), b.Compressed.Size)
+}
+
 func (f *flusher) collect(b *Batch) {
 	f.hashed.addBatch(b, &f.rule)
 	f.footer.times.add(b, &f.falls)
@@ -86,7 +94,7 @@ func (f *flusher) collect(b *Batch) {
 		f.memory += p.memory()
 		f.hasKeys = f.hasKeys || isIndexed(&f.rule)
 	}
-	if b.isLarge() {
+	if b.isLarge() || b.Compressed != nil {
 		if p.Count > 0 {
 			f.noteSealed(p.seal(f.full))
 		}

@@ -42,6 +42,8 @@ type Chunk struct {
 	// as Newest. It is 0, for unknown, in a chunk from format 3. It is not in the Span because each read recomputes the
 	// Span to verify the chunk, and would then have to parse every record.
 	MaxTimestamp int64
+	// Prefix is the part of Stored that precedes the frame with the records of a split chunk. It is 0 in any other chunk.
+	Prefix int64
 }
 
 func (k *Chunk) fields(c *row.Codec) {
@@ -57,6 +59,7 @@ func (k *Chunk) fields(c *row.Codec) {
 	row.Int(c, 12, &k.BytesBefore)
 	row.Int(c, 13, &k.Headers)
 	row.Int(c, 14, &k.MaxTimestamp)
+	row.Int(c, 15, &k.Prefix)
 }
 
 func blockFields(chunks *[]Chunk, c *row.Codec) { row.List(c, 1, chunks, blockChunks, (*Chunk).fields) }
@@ -78,6 +81,7 @@ func summarize(at Frame, chunks []Chunk) block {
 		b.total.Stored += k.Stored
 		b.total.Raw += k.Raw
 		b.total.Headers += k.Headers
+		b.total.Prefix += k.Prefix
 		b.total.MaxTimestamp = joinTimestamps(b.total.MaxTimestamp, k.MaxTimestamp)
 	}
 	return b

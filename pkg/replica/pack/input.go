@@ -103,25 +103,15 @@ type inputChunk struct {
 
 // decode gives a chunk of g its batches, or marks it as corrupt. It is safe for concurrent use.
 func (s *Store) decode(g *group[inputChunk], k *inputChunk) {
-	k.isCorrupt = true
-	decoder, err := s.decoder()
+	begin := len(g.out)
+	g.out = slices.Grow(g.out, int(k.Raw)+decoderSlack)[:begin+int(k.Raw)]
+	all, err := s.unpack(g.batches, g.out[begin:], k.Chunk, k.frame)
 	if err != nil {
+		k.isCorrupt = true
 		return
 	}
-	const slack = 16 // lets the decoder copy in whole words
-	g.out = slices.Grow(g.out, int(k.Raw)+slack)
-	raw, err := decoder.DecodeAll(k.frame, g.out[len(g.out):])
-	if err != nil || int64(len(raw)) != k.Raw {
-		return
-	}
-	g.out = g.out[:len(g.out)+len(raw)]
-	all, span, err := decodeChunk(g.batches, raw)
-	// A frame of another pack has a valid checksum too. Only the index shows that it has the wrong records.
-	if err == nil && span == k.Span {
-		k.batches = all[len(g.batches):]
-		k.isCorrupt = false
-		g.batches = all
-	}
+	k.batches = all[len(g.batches):]
+	g.batches = all
 }
 
 // explain returns the error for a chunk that decode has marked as corrupt. It reads the chunk again as a client's read

@@ -9,7 +9,7 @@ import "github.com/logd-io/logd/pkg/record"
 func (b *Batch) isLarge() bool { return b.Count == 1 && record.IsLarge(len(b.Records)) }
 
 // IsLarge reports whether k is the chunk of a record above 1 MiB.
-func (k *Chunk) IsLarge() bool { return k.Count == 1 && record.IsLarge(int(k.Raw-k.Headers)) }
+func (k *Chunk) IsLarge() bool { return k.Count == 1 && record.IsLarge(int(k.recordBytes())) }
 
 // outline returns what the index knows of the only batch in a large chunk.
 func (k *Chunk) outline() *Batch {
@@ -20,9 +20,12 @@ func (k *Chunk) outline() *Batch {
 }
 
 // sealAlone passes b to a pipeline as a chunk, and returns the chunk's size before compression. The caller first seals
-// its own draft, which has the earlier offsets. That draft is not used here, since it would keep the record's memory.
+// its own draft, which has the earlier offsets. That draft is not used here, since it would keep a large record's memory.
 func sealAlone(b *Batch, p *pipeline[outputChunk]) int64 {
 	var alone draft
 	alone.add(b)
+	if b.Compressed != nil {
+		return alone.sealWith(b.Compressed, p)
+	}
 	return alone.seal(p)
 }

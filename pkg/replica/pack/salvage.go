@@ -2,6 +2,7 @@ package pack
 
 import (
 	"cmp"
+	"encoding/binary"
 	"errors"
 	"io"
 	"iter"
@@ -58,12 +59,12 @@ func (s *Store) Carve(f manifest.File) (found []Found, _ error) {
 	var buf buffers
 	var next int64
 	for {
-		at, err := s.frameAt(f, next)
+		k, err := s.measureChunk(f, next)
 		if err != nil {
 			return found, Outage(err)
 		}
-		next = at.At + at.Stored
-		k, err := s.chunkAt(&buf, f, at)
+		next = k.At + k.Stored
+		err = s.describeChunk(&buf, f, &k)
 		// Skipping a chunk during an outage would give up records that are intact.
 		if Outage(err) != nil {
 			return nil, err
@@ -74,24 +75,53 @@ func (s *Store) Carve(f manifest.File) (found []Found, _ error) {
 	}
 }
 
-// chunkAt decodes a frame that no index describes.
-func (s *Store) chunkAt(buf *buffers, f manifest.File, at Frame) (Chunk, error) {
-	k := Chunk{Frame: at}
+// measureChunk returns the Frame and the Prefix of the chunk at a byte offset. Raw may be too small.
+//
+// It takes the two frames after a guard together, even if one is corrupt. Taken alone, the frame with the records could
+// pass for a chunk, since a client chooses its contents.
+func (s *Store) measureChunk(f manifest.File, at int64) (k Chunk, _ error) {
+	magic, err := s.readStored(nil, f, Frame{At: at, Stored: min(f.Size-at, 4)})
+	if err != nil {
+		return k, err
+	}
+	if len(magic) < 4 || binary.LittleEndian.Uint32(magic) != guardMagic {
+		k.Frame, err = s.frameAt(f, at)
+		return k, err
+	}
+	headers, err := s.frameAt(f, at+guardBytes)
+	if err != nil {
+		return k, err
+	}
+	k.Prefix = guardBytes + headers.Stored
+	records, err := s.frameAt(f, at+k.Prefix)
+	k.Frame = Frame{At: at, Stored: k.Prefix + records.Stored, Raw: headers.Raw + records.Raw}
+	return k, err
+}
+
+// describeChunk decodes a chunk that measureChunk has found, and adds to k what an index would say.
+func (s *Store) describeChunk(buf *buffers, f manifest.File, k *Chunk) error {
 	decoder, err := s.decoder()
 	if err != nil {
-		return k, err
+		return err
 	}
-	buf.stored, err = s.readStored(buf.stored, f, at)
+	buf.stored, err = s.readStored(buf.stored, f, k.Frame)
 	if err != nil {
-		return k, err
+		return err
 	}
-	buf.raw, err = decoder.DecodeAll(buf.stored, slices.Grow(buf.raw[:0], int(at.Raw)+chunkBytes)) // a small frame omits its size
+	// The decoder skips a guard unchecked, and gives the contents of both frames.
+	buf.raw, err = decoder.DecodeAll(buf.stored, slices.Grow(buf.raw[:0], int(k.Raw)+chunkBytes)) // a small frame omits its size
 	if err != nil {
-		return k, err
+		return err
 	}
 	k.Raw = int64(len(buf.raw))
 	buf.batches, k.Span, err = decodeChunk(buf.batches[:0], buf.raw)
-	return k, err
+	if err != nil || !k.IsSplit() {
+		return err
+	}
+	_, records := readHeaders(buf.raw)
+	k.Headers = k.Raw - int64(len(records.rest))
+	_, err = s.unpack(buf.batches[:0], buf.raw, k, buf.stored) // as later reads will
+	return err
 }
 
 // frameAt measures a zstd frame by the headers of its blocks (RFC 8878, section 3.1.1).

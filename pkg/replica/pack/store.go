@@ -278,9 +278,6 @@ func (s *Store) readFull(file vfs.File, buf []byte, f manifest.File, at int64) e
 	return nil
 }
 
-// decoderSlack is the spare capacity that lets the decoder copy in whole words.
-const decoderSlack = 16
-
 // buffers is the memory of one decoded frame.
 type buffers struct {
 	stored, raw []byte
@@ -289,21 +286,28 @@ type buffers struct {
 
 // readFrame passes a verified frame to parse, whose error counts as corruption.
 func (s *Store) readFrame(buf *buffers, f manifest.File, at Frame, parse func(raw []byte) error) error {
-	decoder, err := s.decoder()
+	return s.readChecked(&buf.stored, f, at, func(stored []byte) error {
+		if err := s.decompress(buf.rawFor(at), stored); err != nil {
+			return err
+		}
+		return parse(buf.raw)
+	})
+}
+
+// rawFor gives buf.raw the decompressed size of a frame, and returns it.
+func (buf *buffers) rawFor(at Frame) []byte {
+	buf.raw = slices.Grow(buf.raw[:0], int(at.Raw)+decoderSlack)[:at.Raw]
+	return buf.raw
+}
+
+// readChecked reads stored bytes into buf, and passes them to check. An error of check counts as corruption, and starts
+// a repair.
+func (s *Store) readChecked(buf *[]byte, f manifest.File, at Frame, check func(stored []byte) error) (err error) {
+	*buf, err = s.readStored(*buf, f, at)
 	if err != nil {
 		return err
 	}
-	buf.stored, err = s.readStored(buf.stored, f, at)
-	if err != nil {
-		return err
-	}
-	buf.raw, err = decoder.DecodeAll(buf.stored, slices.Grow(buf.raw[:0], int(at.Raw)+decoderSlack))
-	if err == nil && int64(len(buf.raw)) != at.Raw {
-		err = errMalformed
-	}
-	if err == nil {
-		err = parse(buf.raw)
-	}
+	err = check(*buf)
 	if err == nil {
 		return nil
 	}
@@ -313,25 +317,29 @@ func (s *Store) readFrame(buf *buffers, f manifest.File, at Frame, parse func(ra
 	return s.reportCorrupt(f, at.At, err)
 }
 
-// readChunk returns the batches of a chunk, in buf.
-func (s *Store) readChunk(buf *buffers, run *manifest.Run, k *Chunk) ([]Batch, error) {
-	err := s.readFrame(buf, run.Packs[k.Pack], k.Frame, func(raw []byte) (err error) {
-		var span Span
-		expected := min(k.Count, uint64(k.Headers)/minHeaderBytes, uint64(len(raw))/rowBytes)
-		buf.batches, span, err = decodeChunk(slices.Grow(buf.batches[:0], int(expected)), raw)
-		// A frame of another pack has a valid checksum too. Only the index shows that it has the wrong records.
-		if span != k.Span {
-			return errMalformed
-		}
-		return err
-	})
+// readStoredChunk is readChecked for a chunk. It also lets the bucket's cache read ahead.
+func (s *Store) readStoredChunk(buf *[]byte, run *manifest.Run, k *Chunk, check func(stored []byte) error) error {
+	err := s.readChecked(buf, run.Packs[k.Pack], k.Frame, check)
 	if e := InBucket(err); e != nil {
 		e.Chunk = k
 	}
 	if err != nil {
-		return nil, err
+		return err
 	}
 	s.readAhead(run, k)
+	return nil
+}
+
+// readChunk returns the batches of a chunk, in buf.
+func (s *Store) readChunk(buf *buffers, run *manifest.Run, k *Chunk) ([]Batch, error) {
+	err := s.readStoredChunk(&buf.stored, run, k, func(stored []byte) (err error) {
+		expected := min(k.Count, uint64(k.Headers)/minHeaderBytes, uint64(k.Raw)/rowBytes)
+		buf.batches, err = s.unpack(slices.Grow(buf.batches[:0], int(expected)), buf.rawFor(k.Frame), k, stored)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
 	return buf.batches, nil
 }
 

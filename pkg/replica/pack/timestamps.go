@@ -1,8 +1,6 @@
 package pack
 
 import (
-	"cmp"
-
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/logd-io/logd/pkg/record"
@@ -10,13 +8,28 @@ import (
 
 // maxTimestamp returns the Chunk.MaxTimestamp of some records. Those without a timestamp count with the given append time.
 func maxTimestamp(records []byte, appended int64) int64 {
-	highest := int64(1)
+	return summarizeTimes(records).highest(appended)
+}
+
+// summarizeTimes is Summarize without the Sum.
+func summarizeTimes(records []byte) Summary {
+	s := Summary{MaxTimestamp: 1}
 	for len(records) > 0 {
 		var rec []byte
 		rec, records, _ = record.Cut(records)
-		highest = max(highest, cmp.Or(timestampOf(rec), appended))
+		timestamp := timestampOf(rec)
+		s.MaxTimestamp = max(s.MaxTimestamp, timestamp)
+		s.HasUntimed = s.HasUntimed || timestamp == 0
 	}
-	return highest
+	return s
+}
+
+// highest is maxTimestamp for the summarized records.
+func (s Summary) highest(appended int64) int64 {
+	if s.HasUntimed {
+		return max(s.MaxTimestamp, appended)
+	}
+	return s.MaxTimestamp
 }
 
 // timestampOf returns the timestamp of a stored record, or 0.

@@ -48,7 +48,7 @@ func (s *Store) Measure(runs manifest.Runs, rules manifest.Rules) *Usage {
 			rule := rules(k.Topic)
 			count, isWhole := k.retained(rule)
 			if count > 0 && rule.KeysSince > 0 {
-				u.Records[k.Topic] += k.Raw - k.Headers
+				u.Records[k.Topic] += k.recordBytes()
 			}
 			if rule.HasKeysAt(run.Index.Planned) {
 				keptRows[k.Topic] += k.rows(count)
@@ -76,7 +76,7 @@ const keyRowBytes = 32
 
 // rows returns an upper bound on how many rows count offsets of the chunk have in a key file. The chunk's size bounds
 // it too, since a hole has many offsets but no records.
-func (k *Chunk) rows(count uint64) int64 { return min(int64(count), (k.Raw-k.Headers)/4) }
+func (k *Chunk) rows(count uint64) int64 { return min(int64(count), k.recordBytes()/4) }
 
 // pinned returns at most how many of the chunk's records are pinned.
 func (k *Chunk) pinned(rule *manifest.Rule) uint64 {

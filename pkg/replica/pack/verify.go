@@ -34,7 +34,9 @@ func (s *Store) Verify(t *Task, inputs manifest.Runs, batches iter.Seq2[*Batch, 
 			return err
 		}
 		rule = t.Rules(b.Topic)
-		retained.each(b, &rule, add)
+		if err := retained.eachOfLog(b, &rule, true, add); err != nil {
+			return err
+		}
 	}
 	return v.compare(inputs, output)
 }
@@ -208,7 +210,9 @@ func (v *side) hashGroup(g *group[inputChunk]) {
 	var retained filter
 	for i := range g.items {
 		k := &g.items[i]
-		k.identity = hashOf(k.hash(), xxhash.Sum64(k.frame))
+		if v.known != nil {
+			k.identity = hashOf(k.hash(), xxhash.Sum64(k.frame))
+		}
 		// Only the output adds to the map, and it is complete before the input begins.
 		if !v.isOutput {
 			if twin, ok := v.known[k.Position]; ok && twin.identity == k.identity {

@@ -88,7 +88,7 @@ func (s *Store) RecordBytes(runs manifest.Runs, topic uint64, from, to record.Po
 				return 0, err
 			}
 			if isWithin(k) {
-				bytes += uint64(k.Raw - k.Headers)
+				bytes += uint64(k.recordBytes())
 				continue
 			}
 			if k.Position >= to {

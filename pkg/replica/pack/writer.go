@@ -29,6 +29,9 @@ type Task struct {
 	KeysAsOf uint64
 	// WithTimestamps gives new chunks a MaxTimestamp. It needs format 4, since older nodes refuse an index with that field.
 	WithTimestamps bool
+	// SplitsChunks gives the records of large new chunks a frame of their own, and lets a flush reuse the log's frames. It
+	// needs format 5, since older nodes refuse an index with Chunk.Prefix.
+	SplitsChunks bool
 
 	// The last Flush or Merge leaves these for VerifyBuilt.
 	hashed digest     // of the records that it has read

@@ -93,14 +93,21 @@ func (p *Packer) newTask(ctx context.Context, v *catalog.View, isUrgent bool) *p
 		_, delaysFlush := p.Catalog.UnpackedKeys()
 		return isUrgent || delaysFlush || p.IsThrottling()
 	}}
-	withTimestamps := p.Catalog.Format() >= entry.FormatExtended
-	return &pack.Task{Planned: applied, Rules: p.rules(), PackBytes: p.packBytes(), WithTimestamps: withTimestamps, Cores: pacer.cores, Pace: func() error {
+	t := &pack.Task{Planned: applied, Rules: p.rules(), PackBytes: p.packBytes(), Cores: pacer.cores, Pace: func() error {
 		pacer.pause(ctx)
 		if p.Catalog.View().Last != v.Last {
 			return errOutdated
 		}
 		return ctx.Err()
 	}}
+	useFormat(t, p.Catalog.Format())
+	return t
+}
+
+// useFormat lets a task write only what every node that serves a format can read.
+func useFormat(t *pack.Task, format int) {
+	t.WithTimestamps = format >= entry.FormatExtended
+	t.SplitsChunks = format >= entry.Format5
 }
 
 // gather asks all members to confirm a task, and returns those that did: this node and a majority of the voters.
