@@ -7,7 +7,7 @@ package compressed
 import (
 	"errors"
 	"fmt"
-	"sync"
+	"runtime"
 
 	"github.com/klauspost/compress/zstd"
 )
@@ -21,40 +21,48 @@ const windowBytes = 256 << 10
 // ErrCorrupt means that frames do not decode, fail their checksum, or have another size than was stated.
 var ErrCorrupt = errors.New("compressed records are corrupt")
 
-// encoders holds *zstd.Encoder. A pool lets an idle process release their memory.
-var encoders = sync.Pool{New: func() any {
-	encoder, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithAllLitEntropyCompression(true),
-		zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(windowBytes), zstd.WithLowerEncoderMem(true))
-	if err != nil {
-		panic(err) // only wrong options fail
-	}
-	return encoder
-}}
+// maxEncoders limits how many frames a process compresses at once. Eight keep up with several GiB a second.
+const maxEncoders = 8
 
-// decoders holds *zstd.Decoder. They never write beyond the capacity of their output, whatever size a frame claims.
-var decoders = sync.Pool{New: func() any {
-	decoder, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecodeAllCapLimit(true))
+// The process has one encoder and one decoder. Each serves a limited number of calls at once, which bounds its memory.
+//
+// They are made when the program starts, since each holds a channel. A channel that is made in a test with virtual time
+// could not be used in any other test.
+var (
+	encoder = newEncoder()
+	decoder = newDecoder()
+)
+
+func newEncoder() *zstd.Encoder {
+	e, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithAllLitEntropyCompression(true),
+		zstd.WithEncoderConcurrency(min(runtime.GOMAXPROCS(0), maxEncoders)), zstd.WithWindowSize(windowBytes), zstd.WithLowerEncoderMem(true))
 	if err != nil {
 		panic(err) // only wrong options fail
 	}
-	return decoder
-}}
+	e.EncodeAll([]byte{0}, nil) // the first frame makes the channel
+	return e
+}
+
+// newDecoder returns a decoder that never writes beyond the capacity of its output, whatever size a frame claims.
+func newDecoder() *zstd.Decoder {
+	d, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(runtime.GOMAXPROCS(0)), zstd.WithDecodeAllCapLimit(true))
+	if err != nil {
+		panic(err) // only wrong options fail
+	}
+	return d
+}
 
 // MaxBytes returns a size that the frame of so many bytes cannot exceed.
 func MaxBytes(size int) int { return size + size>>8 + 64 }
 
 // Append appends one frame with the records to dst. The frame has a checksum, and depends only on the records.
 func Append(dst, records []byte) []byte {
-	encoder := encoders.Get().(*zstd.Encoder)
-	defer encoders.Put(encoder)
 	return encoder.EncodeAll(records, dst)
 }
 
 // Decode fills dst with the contents of one or more frames, which must have exactly len(dst) bytes. It may overwrite up
 // to Slack bytes of dst's spare capacity. Its errors wrap ErrCorrupt.
 func Decode(dst, frames []byte) error {
-	decoder := decoders.Get().(*zstd.Decoder)
-	defer decoders.Put(decoder)
 	out, err := decoder.DecodeAll(frames, dst[:0:min(cap(dst), len(dst)+Slack)])
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrCorrupt, err)
