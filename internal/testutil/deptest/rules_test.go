@@ -87,7 +87,7 @@ var importTable = deptest.May{
 	{Package: "internal/settings/named", Imports: []string{"config", "pkg/discovery/zk"}},
 	{Package: "internal/observe/adminpage", Imports: []string{"pkg/record"}},
 	{Package: "internal/rpc/apiconf", Imports: []string{"pkg/api/...", "pkg/apierr", "pkg/record"}},
-	{Package: "internal/rpc/batched", Imports: []string{"pkg/api/..."}},
+	{Package: "internal/rpc/batched", Imports: []string{"pkg/api/...", "pkg/record"}},
 	{Package: "internal/rpc/aclrule", Imports: []string{"pkg/record"}},
 	{Package: "internal/rpc/kafkaerr", Imports: []string{"pkg/api/...", "pkg/apierr"}},
 	{Package: "internal/rpc/placement", Imports: []string{"pkg/api/...", "pkg/record"}},

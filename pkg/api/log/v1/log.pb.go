@@ -786,7 +786,9 @@ type CompressedRecords struct {
 	// How many records data has.
 	Count uint32 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
 	// Zstandard frames. Their contents are count times a varint length and a Record without an offset.
-	// A Record there may have fields that this file does not name. Drop those.
+	// A Record there is as a stream without with_times has it. With with_times, a plain stream also sets
+	// append_time, and takes due and priority from the first of two fields term: milliseconds, of
+	// which 1 to 9 are a priority.
 	Data []byte `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"`
 	// The size of those contents in bytes.
 	Size uint32 `protobuf:"varint,4,opt,name=size,proto3" json:"size,omitempty"`

@@ -435,7 +435,8 @@ type TopicConsumeRequest struct {
 	// means the earliest record. It needs format 5. An older server ignores it, and then sends no bookmark.
 	AllPartitions *TopicRange `protobuf:"bytes,15,opt,name=all_partitions,json=allPartitions,proto3" json:"all_partitions,omitempty"`
 	// With with_batches: records that are stored compressed may come that way, in the field compressed.
-	// The server chooses for each response, so read records too.
+	// The server chooses for each response, so read records too. A stream with a cursor gets none, and
+	// frames above 32 KiB need with_large_batches.
 	WithCompressed bool `protobuf:"varint,16,opt,name=with_compressed,json=withCompressed,proto3" json:"with_compressed,omitempty"`
 	// With with_batches: a response may have several hundred KiB of records, instead of 32 KiB.
 	WithLargeBatches bool `protobuf:"varint,17,opt,name=with_large_batches,json=withLargeBatches,proto3" json:"with_large_batches,omitempty"`
@@ -1210,11 +1211,12 @@ type CreateTopicRequest struct {
 	TombstoneSeconds uint64  `protobuf:"varint,6,opt,name=tombstone_seconds,json=tombstoneSeconds,proto3" json:"tombstone_seconds,omitempty"`
 	AppendOnly       bool    `protobuf:"varint,7,opt,name=append_only,json=appendOnly,proto3" json:"append_only,omitempty"`
 	// At most 1,000; 0 means 1. It needs no further permission.
-	Partitions           uint32      `protobuf:"varint,8,opt,name=partitions,proto3" json:"partitions,omitempty"`
-	CompactionLagSeconds uint64      `protobuf:"varint,9,opt,name=compaction_lag_seconds,json=compactionLagSeconds,proto3" json:"compaction_lag_seconds,omitempty"`
-	Compression          Compression `protobuf:"varint,10,opt,name=compression,proto3,enum=log.v1.Compression" json:"compression,omitempty"`
-	unknownFields        protoimpl.UnknownFields
-	sizeCache            protoimpl.SizeCache
+	Partitions           uint32 `protobuf:"varint,8,opt,name=partitions,proto3" json:"partitions,omitempty"`
+	CompactionLagSeconds uint64 `protobuf:"varint,9,opt,name=compaction_lag_seconds,json=compactionLagSeconds,proto3" json:"compaction_lag_seconds,omitempty"`
+	// It needs no further permission.
+	Compression   Compression `protobuf:"varint,10,opt,name=compression,proto3,enum=log.v1.Compression" json:"compression,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CreateTopicRequest) Reset() {

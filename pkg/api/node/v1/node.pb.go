@@ -1895,7 +1895,7 @@ type BackupTopic struct {
 	EndsWithErasedKey bool `protobuf:"varint,21,opt,name=ends_with_erased_key,json=endsWithErasedKey,proto3" json:"ends_with_erased_key,omitempty"`
 	// A value below this offset may have lost its tombstone in another partition. Only with export_version 5.
 	RevivedBefore uint64 `protobuf:"varint,22,opt,name=revived_before,json=revivedBefore,proto3" json:"revived_before,omitempty"`
-	// A log.v1.Compression. Any but 0 needs export_version 5.
+	// A log.v1.Compression. Older programs ignore it.
 	Compression   uint32 `protobuf:"varint,23,opt,name=compression,proto3" json:"compression,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3426,10 +3426,8 @@ type Retention struct {
 	TopicCompactionLagNanos map[uint64]int64 `protobuf:"bytes,9,rep,name=topic_compaction_lag_nanos,json=topicCompactionLagNanos,proto3" json:"topic_compaction_lag_nanos,omitempty" protobuf_key:"fixed64,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	// The partitions of the topic blocks that set several.
 	TopicPartitions map[uint64]uint32 `protobuf:"bytes,10,rep,name=topic_partitions,json=topicPartitions,proto3" json:"topic_partitions,omitempty" protobuf_key:"fixed64,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
-	// The compression, as a log.v1.Compression, of the topic blocks that set it.
-	TopicCompression map[uint64]uint32 `protobuf:"bytes,11,rep,name=topic_compression,json=topicCompression,proto3" json:"topic_compression,omitempty" protobuf_key:"fixed64,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Retention) Reset() {
@@ -3528,13 +3526,6 @@ func (x *Retention) GetTopicCompactionLagNanos() map[uint64]int64 {
 func (x *Retention) GetTopicPartitions() map[uint64]uint32 {
 	if x != nil {
 		return x.TopicPartitions
-	}
-	return nil
-}
-
-func (x *Retention) GetTopicCompression() map[uint64]uint32 {
-	if x != nil {
-		return x.TopicCompression
 	}
 	return nil
 }
@@ -5439,7 +5430,8 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\tretention\x18\x1c \x01(\v2\x12.node.v1.RetentionR\tretention\x12\x1c\n" +
 	"\tfrontiers\x18\x1d \x01(\fR\tfrontiers\x12,\n" +
 	"\x12missing_pack_bytes\x18\x1e \x01(\x04R\x10missingPackBytes\x12#\n" +
-	"\roldest_format\x18\x1f \x01(\rR\foldestFormat\"\xb0\v\n" +
+	"\roldest_format\x18\x1f \x01(\rR\foldestFormat\"\x94\n" +
+	"\n" +
 	"\tRetention\x12\x1b\n" +
 	"\tage_nanos\x18\x01 \x01(\x03R\bageNanos\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\x12M\n" +
@@ -5453,8 +5445,7 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\x11topic_append_only\x18\b \x03(\v2'.node.v1.Retention.TopicAppendOnlyEntryR\x0ftopicAppendOnly\x12l\n" +
 	"\x1atopic_compaction_lag_nanos\x18\t \x03(\v2/.node.v1.Retention.TopicCompactionLagNanosEntryR\x17topicCompactionLagNanos\x12R\n" +
 	"\x10topic_partitions\x18\n" +
-	" \x03(\v2'.node.v1.Retention.TopicPartitionsEntryR\x0ftopicPartitions\x12U\n" +
-	"\x11topic_compression\x18\v \x03(\v2(.node.v1.Retention.TopicCompressionEntryR\x10topicCompression\x1a@\n" +
+	" \x03(\v2'.node.v1.Retention.TopicPartitionsEntryR\x0ftopicPartitions\x1a@\n" +
 	"\x12TopicAgeNanosEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x06R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\x1a=\n" +
@@ -5477,9 +5468,6 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\x06R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\x1aB\n" +
 	"\x14TopicPartitionsEntry\x12\x10\n" +
-	"\x03key\x18\x01 \x01(\x06R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\x1aC\n" +
-	"\x15TopicCompressionEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x06R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\\\n" +
 	"\x04Hold\x12\x12\n" +
@@ -5644,7 +5632,7 @@ func file_node_v1_node_proto_rawDescGZIP() []byte {
 	return file_node_v1_node_proto_rawDescData
 }
 
-var file_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 77)
+var file_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 76)
 var file_node_v1_node_proto_goTypes = []any{
 	(*AppendRequest)(nil),              // 0: node.v1.AppendRequest
 	(*Part)(nil),                       // 1: node.v1.Part
@@ -5722,7 +5710,6 @@ var file_node_v1_node_proto_goTypes = []any{
 	nil,                                // 73: node.v1.Retention.TopicAppendOnlyEntry
 	nil,                                // 74: node.v1.Retention.TopicCompactionLagNanosEntry
 	nil,                                // 75: node.v1.Retention.TopicPartitionsEntry
-	nil,                                // 76: node.v1.Retention.TopicCompressionEntry
 }
 var file_node_v1_node_proto_depIdxs = []int32{
 	1,  // 0: node.v1.AppendRequest.parts:type_name -> node.v1.Part
@@ -5752,91 +5739,90 @@ var file_node_v1_node_proto_depIdxs = []int32{
 	73, // 24: node.v1.Retention.topic_append_only:type_name -> node.v1.Retention.TopicAppendOnlyEntry
 	74, // 25: node.v1.Retention.topic_compaction_lag_nanos:type_name -> node.v1.Retention.TopicCompactionLagNanosEntry
 	75, // 26: node.v1.Retention.topic_partitions:type_name -> node.v1.Retention.TopicPartitionsEntry
-	76, // 27: node.v1.Retention.topic_compression:type_name -> node.v1.Retention.TopicCompressionEntry
-	43, // 28: node.v1.Autopilot.servers:type_name -> node.v1.ServerHealth
-	46, // 29: node.v1.FetchEntriesResponse.entries:type_name -> node.v1.Entry
-	64, // 30: node.v1.Keyring.keys:type_name -> node.v1.GossipKey
-	0,  // 31: node.v1.Node.Append:input_type -> node.v1.AppendRequest
-	0,  // 32: node.v1.Node.AppendKeys:input_type -> node.v1.AppendRequest
-	0,  // 33: node.v1.Node.AppendKafka:input_type -> node.v1.AppendRequest
-	4,  // 34: node.v1.Node.FetchKey:input_type -> node.v1.FetchKeyRequest
-	4,  // 35: node.v1.Node.FetchKeys:input_type -> node.v1.FetchKeyRequest
-	4,  // 36: node.v1.Node.FetchKeyRange:input_type -> node.v1.FetchKeyRequest
-	6,  // 37: node.v1.Node.GatherKeys:input_type -> node.v1.GatherKeysRequest
-	18, // 38: node.v1.Node.Fetch:input_type -> node.v1.FetchRequest
-	18, // 39: node.v1.Node.FetchStream:input_type -> node.v1.FetchRequest
-	27, // 40: node.v1.Node.Offsets:input_type -> node.v1.OffsetsRequest
-	18, // 41: node.v1.Node.FetchTopic:input_type -> node.v1.FetchRequest
-	18, // 42: node.v1.Node.FetchTopicStream:input_type -> node.v1.FetchRequest
-	27, // 43: node.v1.Node.TopicOffsets:input_type -> node.v1.OffsetsRequest
-	10, // 44: node.v1.Node.EnableTopics:input_type -> node.v1.EnableTopicsRequest
-	15, // 45: node.v1.Node.HoldCursor:input_type -> node.v1.HoldCursorRequest
-	12, // 46: node.v1.Node.Finish:input_type -> node.v1.FinishRequest
-	21, // 47: node.v1.Node.PlanBackup:input_type -> node.v1.PlanBackupRequest
-	24, // 48: node.v1.Node.FetchBackup:input_type -> node.v1.FetchBackupRequest
-	21, // 49: node.v1.Node.PlanBackupPages:input_type -> node.v1.PlanBackupRequest
-	24, // 50: node.v1.Node.FetchBackupPages:input_type -> node.v1.FetchBackupRequest
-	29, // 51: node.v1.Node.WatchCluster:input_type -> node.v1.WatchClusterRequest
-	32, // 52: node.v1.Node.Join:input_type -> node.v1.JoinRequest
-	34, // 53: node.v1.Node.Promise:input_type -> node.v1.PromiseRequest
-	38, // 54: node.v1.Node.Stats:input_type -> node.v1.StatsRequest
-	44, // 55: node.v1.Node.FetchEntries:input_type -> node.v1.FetchEntriesRequest
-	47, // 56: node.v1.Node.FetchCheckpoint:input_type -> node.v1.FetchCheckpointRequest
-	47, // 57: node.v1.Node.StreamCheckpoint:input_type -> node.v1.FetchCheckpointRequest
-	49, // 58: node.v1.Node.ReadIndex:input_type -> node.v1.ReadIndexRequest
-	51, // 59: node.v1.Node.CompareHash:input_type -> node.v1.CompareHashRequest
-	53, // 60: node.v1.Node.TransferLeadership:input_type -> node.v1.TransferLeadershipRequest
-	55, // 61: node.v1.Node.RemovePeer:input_type -> node.v1.RemovePeerRequest
-	57, // 62: node.v1.Node.ForceVote:input_type -> node.v1.ForceVoteRequest
-	36, // 63: node.v1.Node.Upgrade:input_type -> node.v1.UpgradeRequest
-	59, // 64: node.v1.Node.ListKeys:input_type -> node.v1.ListKeysRequest
-	60, // 65: node.v1.Node.InstallKey:input_type -> node.v1.InstallKeyRequest
-	61, // 66: node.v1.Node.UseKey:input_type -> node.v1.UseKeyRequest
-	62, // 67: node.v1.Node.RemoveKey:input_type -> node.v1.RemoveKeyRequest
-	65, // 68: node.v1.Node.Tunnel:input_type -> node.v1.TunnelRequest
-	17, // 69: node.v1.Node.Append:output_type -> node.v1.AppendResponse
-	17, // 70: node.v1.Node.AppendKeys:output_type -> node.v1.AppendResponse
-	17, // 71: node.v1.Node.AppendKafka:output_type -> node.v1.AppendResponse
-	5,  // 72: node.v1.Node.FetchKey:output_type -> node.v1.FetchKeyResponse
-	5,  // 73: node.v1.Node.FetchKeys:output_type -> node.v1.FetchKeyResponse
-	5,  // 74: node.v1.Node.FetchKeyRange:output_type -> node.v1.FetchKeyResponse
-	8,  // 75: node.v1.Node.GatherKeys:output_type -> node.v1.GatherKeysResponse
-	19, // 76: node.v1.Node.Fetch:output_type -> node.v1.FetchResponse
-	19, // 77: node.v1.Node.FetchStream:output_type -> node.v1.FetchResponse
-	28, // 78: node.v1.Node.Offsets:output_type -> node.v1.OffsetsResponse
-	19, // 79: node.v1.Node.FetchTopic:output_type -> node.v1.FetchResponse
-	19, // 80: node.v1.Node.FetchTopicStream:output_type -> node.v1.FetchResponse
-	28, // 81: node.v1.Node.TopicOffsets:output_type -> node.v1.OffsetsResponse
-	11, // 82: node.v1.Node.EnableTopics:output_type -> node.v1.EnableTopicsResponse
-	16, // 83: node.v1.Node.HoldCursor:output_type -> node.v1.HoldCursorResponse
-	13, // 84: node.v1.Node.Finish:output_type -> node.v1.FinishResponse
-	22, // 85: node.v1.Node.PlanBackup:output_type -> node.v1.BackupPlan
-	25, // 86: node.v1.Node.FetchBackup:output_type -> node.v1.FetchBackupResponse
-	22, // 87: node.v1.Node.PlanBackupPages:output_type -> node.v1.BackupPlan
-	25, // 88: node.v1.Node.FetchBackupPages:output_type -> node.v1.FetchBackupResponse
-	30, // 89: node.v1.Node.WatchCluster:output_type -> node.v1.ClusterView
-	33, // 90: node.v1.Node.Join:output_type -> node.v1.JoinResponse
-	35, // 91: node.v1.Node.Promise:output_type -> node.v1.PromiseResponse
-	39, // 92: node.v1.Node.Stats:output_type -> node.v1.StatsResponse
-	45, // 93: node.v1.Node.FetchEntries:output_type -> node.v1.FetchEntriesResponse
-	48, // 94: node.v1.Node.FetchCheckpoint:output_type -> node.v1.FetchCheckpointResponse
-	48, // 95: node.v1.Node.StreamCheckpoint:output_type -> node.v1.FetchCheckpointResponse
-	50, // 96: node.v1.Node.ReadIndex:output_type -> node.v1.ReadIndexResponse
-	52, // 97: node.v1.Node.CompareHash:output_type -> node.v1.CompareHashResponse
-	54, // 98: node.v1.Node.TransferLeadership:output_type -> node.v1.TransferLeadershipResponse
-	56, // 99: node.v1.Node.RemovePeer:output_type -> node.v1.RemovePeerResponse
-	58, // 100: node.v1.Node.ForceVote:output_type -> node.v1.ForceVoteResponse
-	37, // 101: node.v1.Node.Upgrade:output_type -> node.v1.UpgradeResponse
-	63, // 102: node.v1.Node.ListKeys:output_type -> node.v1.Keyring
-	63, // 103: node.v1.Node.InstallKey:output_type -> node.v1.Keyring
-	63, // 104: node.v1.Node.UseKey:output_type -> node.v1.Keyring
-	63, // 105: node.v1.Node.RemoveKey:output_type -> node.v1.Keyring
-	66, // 106: node.v1.Node.Tunnel:output_type -> node.v1.TunnelResponse
-	69, // [69:107] is the sub-list for method output_type
-	31, // [31:69] is the sub-list for method input_type
-	31, // [31:31] is the sub-list for extension type_name
-	31, // [31:31] is the sub-list for extension extendee
-	0,  // [0:31] is the sub-list for field type_name
+	43, // 27: node.v1.Autopilot.servers:type_name -> node.v1.ServerHealth
+	46, // 28: node.v1.FetchEntriesResponse.entries:type_name -> node.v1.Entry
+	64, // 29: node.v1.Keyring.keys:type_name -> node.v1.GossipKey
+	0,  // 30: node.v1.Node.Append:input_type -> node.v1.AppendRequest
+	0,  // 31: node.v1.Node.AppendKeys:input_type -> node.v1.AppendRequest
+	0,  // 32: node.v1.Node.AppendKafka:input_type -> node.v1.AppendRequest
+	4,  // 33: node.v1.Node.FetchKey:input_type -> node.v1.FetchKeyRequest
+	4,  // 34: node.v1.Node.FetchKeys:input_type -> node.v1.FetchKeyRequest
+	4,  // 35: node.v1.Node.FetchKeyRange:input_type -> node.v1.FetchKeyRequest
+	6,  // 36: node.v1.Node.GatherKeys:input_type -> node.v1.GatherKeysRequest
+	18, // 37: node.v1.Node.Fetch:input_type -> node.v1.FetchRequest
+	18, // 38: node.v1.Node.FetchStream:input_type -> node.v1.FetchRequest
+	27, // 39: node.v1.Node.Offsets:input_type -> node.v1.OffsetsRequest
+	18, // 40: node.v1.Node.FetchTopic:input_type -> node.v1.FetchRequest
+	18, // 41: node.v1.Node.FetchTopicStream:input_type -> node.v1.FetchRequest
+	27, // 42: node.v1.Node.TopicOffsets:input_type -> node.v1.OffsetsRequest
+	10, // 43: node.v1.Node.EnableTopics:input_type -> node.v1.EnableTopicsRequest
+	15, // 44: node.v1.Node.HoldCursor:input_type -> node.v1.HoldCursorRequest
+	12, // 45: node.v1.Node.Finish:input_type -> node.v1.FinishRequest
+	21, // 46: node.v1.Node.PlanBackup:input_type -> node.v1.PlanBackupRequest
+	24, // 47: node.v1.Node.FetchBackup:input_type -> node.v1.FetchBackupRequest
+	21, // 48: node.v1.Node.PlanBackupPages:input_type -> node.v1.PlanBackupRequest
+	24, // 49: node.v1.Node.FetchBackupPages:input_type -> node.v1.FetchBackupRequest
+	29, // 50: node.v1.Node.WatchCluster:input_type -> node.v1.WatchClusterRequest
+	32, // 51: node.v1.Node.Join:input_type -> node.v1.JoinRequest
+	34, // 52: node.v1.Node.Promise:input_type -> node.v1.PromiseRequest
+	38, // 53: node.v1.Node.Stats:input_type -> node.v1.StatsRequest
+	44, // 54: node.v1.Node.FetchEntries:input_type -> node.v1.FetchEntriesRequest
+	47, // 55: node.v1.Node.FetchCheckpoint:input_type -> node.v1.FetchCheckpointRequest
+	47, // 56: node.v1.Node.StreamCheckpoint:input_type -> node.v1.FetchCheckpointRequest
+	49, // 57: node.v1.Node.ReadIndex:input_type -> node.v1.ReadIndexRequest
+	51, // 58: node.v1.Node.CompareHash:input_type -> node.v1.CompareHashRequest
+	53, // 59: node.v1.Node.TransferLeadership:input_type -> node.v1.TransferLeadershipRequest
+	55, // 60: node.v1.Node.RemovePeer:input_type -> node.v1.RemovePeerRequest
+	57, // 61: node.v1.Node.ForceVote:input_type -> node.v1.ForceVoteRequest
+	36, // 62: node.v1.Node.Upgrade:input_type -> node.v1.UpgradeRequest
+	59, // 63: node.v1.Node.ListKeys:input_type -> node.v1.ListKeysRequest
+	60, // 64: node.v1.Node.InstallKey:input_type -> node.v1.InstallKeyRequest
+	61, // 65: node.v1.Node.UseKey:input_type -> node.v1.UseKeyRequest
+	62, // 66: node.v1.Node.RemoveKey:input_type -> node.v1.RemoveKeyRequest
+	65, // 67: node.v1.Node.Tunnel:input_type -> node.v1.TunnelRequest
+	17, // 68: node.v1.Node.Append:output_type -> node.v1.AppendResponse
+	17, // 69: node.v1.Node.AppendKeys:output_type -> node.v1.AppendResponse
+	17, // 70: node.v1.Node.AppendKafka:output_type -> node.v1.AppendResponse
+	5,  // 71: node.v1.Node.FetchKey:output_type -> node.v1.FetchKeyResponse
+	5,  // 72: node.v1.Node.FetchKeys:output_type -> node.v1.FetchKeyResponse
+	5,  // 73: node.v1.Node.FetchKeyRange:output_type -> node.v1.FetchKeyResponse
+	8,  // 74: node.v1.Node.GatherKeys:output_type -> node.v1.GatherKeysResponse
+	19, // 75: node.v1.Node.Fetch:output_type -> node.v1.FetchResponse
+	19, // 76: node.v1.Node.FetchStream:output_type -> node.v1.FetchResponse
+	28, // 77: node.v1.Node.Offsets:output_type -> node.v1.OffsetsResponse
+	19, // 78: node.v1.Node.FetchTopic:output_type -> node.v1.FetchResponse
+	19, // 79: node.v1.Node.FetchTopicStream:output_type -> node.v1.FetchResponse
+	28, // 80: node.v1.Node.TopicOffsets:output_type -> node.v1.OffsetsResponse
+	11, // 81: node.v1.Node.EnableTopics:output_type -> node.v1.EnableTopicsResponse
+	16, // 82: node.v1.Node.HoldCursor:output_type -> node.v1.HoldCursorResponse
+	13, // 83: node.v1.Node.Finish:output_type -> node.v1.FinishResponse
+	22, // 84: node.v1.Node.PlanBackup:output_type -> node.v1.BackupPlan
+	25, // 85: node.v1.Node.FetchBackup:output_type -> node.v1.FetchBackupResponse
+	22, // 86: node.v1.Node.PlanBackupPages:output_type -> node.v1.BackupPlan
+	25, // 87: node.v1.Node.FetchBackupPages:output_type -> node.v1.FetchBackupResponse
+	30, // 88: node.v1.Node.WatchCluster:output_type -> node.v1.ClusterView
+	33, // 89: node.v1.Node.Join:output_type -> node.v1.JoinResponse
+	35, // 90: node.v1.Node.Promise:output_type -> node.v1.PromiseResponse
+	39, // 91: node.v1.Node.Stats:output_type -> node.v1.StatsResponse
+	45, // 92: node.v1.Node.FetchEntries:output_type -> node.v1.FetchEntriesResponse
+	48, // 93: node.v1.Node.FetchCheckpoint:output_type -> node.v1.FetchCheckpointResponse
+	48, // 94: node.v1.Node.StreamCheckpoint:output_type -> node.v1.FetchCheckpointResponse
+	50, // 95: node.v1.Node.ReadIndex:output_type -> node.v1.ReadIndexResponse
+	52, // 96: node.v1.Node.CompareHash:output_type -> node.v1.CompareHashResponse
+	54, // 97: node.v1.Node.TransferLeadership:output_type -> node.v1.TransferLeadershipResponse
+	56, // 98: node.v1.Node.RemovePeer:output_type -> node.v1.RemovePeerResponse
+	58, // 99: node.v1.Node.ForceVote:output_type -> node.v1.ForceVoteResponse
+	37, // 100: node.v1.Node.Upgrade:output_type -> node.v1.UpgradeResponse
+	63, // 101: node.v1.Node.ListKeys:output_type -> node.v1.Keyring
+	63, // 102: node.v1.Node.InstallKey:output_type -> node.v1.Keyring
+	63, // 103: node.v1.Node.UseKey:output_type -> node.v1.Keyring
+	63, // 104: node.v1.Node.RemoveKey:output_type -> node.v1.Keyring
+	66, // 105: node.v1.Node.Tunnel:output_type -> node.v1.TunnelResponse
+	68, // [68:106] is the sub-list for method output_type
+	30, // [30:68] is the sub-list for method input_type
+	30, // [30:30] is the sub-list for extension type_name
+	30, // [30:30] is the sub-list for extension extendee
+	0,  // [0:30] is the sub-list for field type_name
 }
 
 func init() { file_node_v1_node_proto_init() }
@@ -5856,7 +5842,7 @@ func file_node_v1_node_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_node_v1_node_proto_rawDesc), len(file_node_v1_node_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   77,
+			NumMessages:   76,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
