@@ -35,13 +35,20 @@ func (k Key) Linearizable() Key {
 
 // Get returns the key's newest record, or fails with KEY_NOT_FOUND. It covers all partitions, unless the topic's handle
 // names one.
+//
+// If many goroutines read a topic at once, their reads share calls, and each gets what it would have got alone. A read
+// makes its own call if its context has gRPC metadata or under half a second left, or if [Dial] has got any option but
+// [WithToken].
 func (k Key) Get(ctx context.Context) (*logv1.Record, error) {
 	found, err := k.Find(ctx)
 	return found.GetRecord(), err
 }
 
 // Find is like Get, but also returns the record's partition if there are several. [Key.IfFound] takes the result.
-func (k Key) Find(ctx context.Context) (*logv1.KeyResult, error) {
+func (k Key) Find(ctx context.Context) (*logv1.KeyResult, error) { return k.findAlone(ctx) }
+
+// findAlone is Find with calls of its own.
+func (k Key) findAlone(ctx context.Context) (*logv1.KeyResult, error) {
 	req := &logv1.GetKeyRequest{Topic: k.topic.name, TopicId: k.topic.id, Key: k.key, Linearizable: k.linearizable, WithTimes: k.topic.withTimes}
 	for {
 		res, err := retry(ctx, canRetryCall, func(ctx context.Context) (*logv1.GetKeyResponse, error) { return k.topic.client.keys.Get(ctx, req) })

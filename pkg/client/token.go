@@ -15,10 +15,13 @@ import (
 func WithToken(token string) grpc.DialOption {
 	token = strings.TrimSpace(token)
 	if token == "" {
-		return grpc.EmptyDialOption{}
+		return tokenOption{grpc.EmptyDialOption{}}
 	}
-	return grpc.WithPerRPCCredentials(bearer(token))
+	return tokenOption{grpc.WithPerRPCCredentials(bearer(token))}
 }
+
+// tokenOption lets Dial recognize an option that treats all calls alike, whatever their context.
+type tokenOption struct{ grpc.DialOption }
 
 // bearer implements credentials.PerRPCCredentials.
 type bearer string
