@@ -33,6 +33,7 @@ const (
 // sessions stay with the read.
 type keyGatherer struct {
 	relay    *relay.Relay
+	turns    keyTurns
 	inFlight atomic.Int64
 
 	mu       sync.Mutex
@@ -44,7 +45,15 @@ type keyGatherer struct {
 type keyLane struct{ node, principal string }
 
 func newKeyGatherer(r *relay.Relay) *keyGatherer {
-	return &keyGatherer{relay: r, next: make(map[keyLane]*keyGroup), oldUntil: make(map[string]time.Time)}
+	return &keyGatherer{relay: r, turns: newKeyTurns(), next: make(map[keyLane]*keyGroup), oldUntil: make(map[string]time.Time)}
+}
+
+// nodeFor returns the node at which a new read can share a call. It returns nil if the table's policy is to choose.
+func (k *keyGatherer) nodeFor(t *route.Table, routingKey string) route.Upstream {
+	if k.inFlight.Load() < fewReads {
+		return nil
+	}
+	return k.turns.follower(t, routingKey)
 }
 
 // fetch calls Node.FetchKey, or has the same result. ctx has a deadline, and is for the principal.

@@ -57,6 +57,9 @@ type keyFetch struct {
 	isStrict bool // the client would rather scan than wait for the index
 }
 
+// canShareCall reports whether Node.GatherKeys serves such reads too.
+func (f keyFetch) canShareCall() bool { return f.method == nodev1.Node_FetchKey_FullMethodName }
+
 func (svc *Service) readKey(ctx context.Context, req keyRequest, how keyFetch, servedBy *string) (*relay.EncodedMessage, error) {
 	return awaitBucket(ctx, func() (*relay.EncodedMessage, error) { return svc.readKeyOnce(ctx, req, how, servedBy) })
 }
@@ -83,6 +86,9 @@ func (svc *Service) readKeyOnce(ctx context.Context, req keyRequest, how keyFetc
 	r := svc.reader(t, routingKey(ctx))
 	r.linearizable = req.GetLinearizable()
 	r.servedBy = servedBy
+	if how.canShareCall() {
+		r.chosen = svc.keys.nodeFor(r.table, r.routingKey)
+	}
 	if r.linearizable {
 		svc.metrics.linearReads.Inc()
 	}
@@ -110,7 +116,7 @@ func (r *reader) fetchKey(ctx context.Context, principal string, how keyFetch, r
 		got := new(nodev1.FetchKeyResponse)
 		var indexing error
 		err := r.tryNodes(ctx, func(ctx context.Context, up route.Upstream, _ bool) (err error) {
-			if how.method == nodev1.Node_FetchKey_FullMethodName {
+			if how.canShareCall() {
 				got, err = r.svc.keys.fetch(ctx, up, principal, req, limit)
 			} else {
 				err = up.Conn().Invoke(ctx, how.method, req, got, grpc.StaticMethod(), limit)
