@@ -29,7 +29,7 @@ that later records would have had to wait.`,
 bench produce -in-flight 1 -size 1KiB -for 30s
 bench produce -rate 2000 -n 100000 -format json
 bench produce -topic bench -topics 64
-bench produce -stream -in-flight 1024`,
+bench produce -stream`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			flags := bindBench(fs, env)
 			var load loadgen.Load
@@ -38,7 +38,7 @@ bench produce -stream -in-flight 1024`,
 				size, err = config.ParseSize(text)
 				return err
 			})
-			fs.IntVar(&load.InFlight, "in-flight", 64, "`number` of records in flight at a time. Default: 64")
+			fs.IntVar(&load.InFlight, "in-flight", 64, "`number` of records in flight at a time. Default: 64, or with -stream as many as fit into 8 MiB")
 			fs.IntVar(&flags.Connections, "connections", 1, "`number` of connections to use. Default: 1")
 			fs.Float64Var(&load.Rate, "rate", 0, "`number` of records per second. Default: no limit")
 			fs.BoolVar(&load.Stream, "stream", false, "send the records on one stream per connection instead of in single calls")
@@ -52,6 +52,9 @@ bench produce -stream -in-flight 1024`,
 					return cli.Usagef("-size %d: a record has at most %d bytes", size, config.MaxRecordSize)
 				}
 				load.Size = int(size)
+				if load.Stream && !cli.IsSet(fs, "in-flight") {
+					load.InFlight = 0
+				}
 				leader, err := flags.connect.ForWrites(ctx)
 				if err != nil {
 					return err

@@ -71,7 +71,7 @@ produce -topic orders -expected-offset 42 paid shipped`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			connect := cli.ConnectFlags(fs, env, cli.Sidecar)
 			format := cli.FormatFlag(fs)
-			window := fs.Int("window", client.DefaultWindow, fmt.Sprintf("largest `number` of records in flight. Default: %d", client.DefaultWindow))
+			window := fs.Int("window", 0, "largest `number` of records in flight. Default: as many as fit into 8 MiB")
 			topic := topicFlag(fs, "`topic` to append to"+defaultTopicUsage)
 			expected := fs.Uint64("expected-offset", 0, "append only if the first record gets this `offset`; needs -topic. Default: any")
 			keepsPartitions := fs.Bool("keep-partitions", true, "with -input json: append each record to the partition that its line names.\nfalse: to the partition of its key. Default: true")
@@ -79,7 +79,7 @@ produce -topic orders -expected-offset 42 paid shipped`,
 			due.bind(fs)
 			input := bindProduceInput(fs, env)
 			return func(ctx context.Context, values []string) error {
-				if *window < 1 {
+				if cli.IsSet(fs, "window") && *window < 1 {
 					return cli.Usagef("-window %d: use at least 1", *window)
 				}
 				for _, name := range []string{"expected-offset", "delay", "priority", "id-field", "due-field"} {

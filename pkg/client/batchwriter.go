@@ -39,15 +39,15 @@ type batchWriter struct {
 	stream logv1.Topics_ProduceBatchStreamClient
 	cancel context.CancelFunc
 	wake   chan struct{} // one token: run has work
+	taken  chan struct{} // one token: run has taken the gathered records, or no more are accepted
+	waits  bool          // see serverWaits
 
-	largest int // the size of the largest record so far; only send uses it
-
-	sendMu sync.Mutex // keeps the messages in order; taken before mu
-	spare  []byte     // the previous message's buffer; guarded by sendMu
+	spare []byte // the previous message's buffer; only run uses it
 
 	mu        sync.Mutex
 	gathered  []byte // the next message's records, as fields; guarded by mu
 	count     int    // of those records; guarded by mu
+	largest   int    // the size of the largest record so far; guarded by mu
 	inFlight  []int  // the counts of the messages without a response, oldest first; guarded by mu
 	closed    bool   // send takes no more records; guarded by mu
 	encodeErr error  // ends the stream after the earlier records; guarded by mu
@@ -80,7 +80,10 @@ func (t *Topic) openWriter(ctx context.Context) (recordWriter, error) {
 		cancel()
 		return t.openSingleWriter(ctx)
 	}
-	w := &batchWriter{topic: logTopic[0], stream: stream, cancel: cancel, wake: make(chan struct{}, 1)}
+	w := &batchWriter{
+		topic: logTopic[0], stream: stream, cancel: cancel, wake: make(chan struct{}, 1), taken: make(chan struct{}, 1),
+		waits: len(header.Get(record.MetadataStreamWaits)) > 0,
+	}
 	if t.named {
 		w.topic = t.name
 	}
@@ -88,7 +91,9 @@ func (t *Topic) openWriter(ctx context.Context) (recordWriter, error) {
 	return w, nil
 }
 
-// run sends the messages that are not full.
+func (w *batchWriter) serverWaits() bool { return w.waits }
+
+// run sends all messages, so no caller blocks in gRPC's flow control, where its context could not end the wait.
 func (w *batchWriter) run(ctx context.Context) {
 	defer w.stopAccepting()
 	for wait.For(ctx, w.wake) == nil {
@@ -99,25 +104,28 @@ func (w *batchWriter) run(ctx context.Context) {
 	}
 }
 
-func (w *batchWriter) send(r *logv1.Record) error {
-	size := proto.Size(r)
-	if w.needsNewMessage(size) {
-		w.flush()
+func (w *batchWriter) awaitSpace(ctx context.Context, size int) error {
+	for w.needsNewMessage(size) {
+		if wait.For(ctx, w.taken) != nil {
+			return context.Cause(ctx)
+		}
 	}
-	w.largest = max(w.largest, size)
-	return w.gather(r, size)
+	return nil
 }
 
 func (w *batchWriter) needsNewMessage(size int) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	if w.count == 0 || w.closed {
+		return false
+	}
 	// A message is refused whole. So a record that may be the first above the server's size limit begins one, and
 	// the error belongs to the oldest record without an acknowledgement.
 	return size > w.largest || len(w.gathered)+size > maxGatheredBytes || w.count == maxGatheredRecords
 }
 
-// gather adds a record to the next message.
-func (w *batchWriter) gather(r *logv1.Record, size int) error {
+// send adds a record to the next message.
+func (w *batchWriter) send(r *logv1.Record, size int) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.closed {
@@ -136,13 +144,12 @@ func (w *batchWriter) gather(r *logv1.Record, size int) error {
 	}
 	w.gathered = buf
 	w.count++
+	w.largest = max(w.largest, size)
 	return nil
 }
 
 // flush sends the gathered records, and returns whether no more can follow.
 func (w *batchWriter) flush() (isLast bool) {
-	w.sendMu.Lock()
-	defer w.sendMu.Unlock()
 	records, isLast := w.takeGathered()
 	if records == nil {
 		return isLast
@@ -157,7 +164,7 @@ func (w *batchWriter) flush() (isLast bool) {
 	return isLast
 }
 
-// takeGathered counts the gathered records as in flight, and returns them or nil. sendMu is held.
+// takeGathered counts the gathered records as in flight, and returns them or nil.
 func (w *batchWriter) takeGathered() (records []byte, isLast bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -168,6 +175,7 @@ func (w *batchWriter) takeGathered() (records []byte, isLast bool) {
 	w.inFlight = append(w.inFlight, w.count)
 	w.gathered = w.spare[:0]
 	w.count = 0
+	wait.Wake(w.taken)
 	return records, w.closed
 }
 
@@ -176,6 +184,7 @@ func (w *batchWriter) stopAccepting() {
 	defer w.mu.Unlock()
 	w.closed = true
 	wait.Wake(w.wake)
+	wait.Wake(w.taken)
 }
 
 func (w *batchWriter) closeSend() error {

@@ -7,11 +7,14 @@ import (
 	"io"
 	"sync"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/logd-io/logd/internal/wait"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 
-// DefaultWindow is the default limit for the records that a Producer has in flight.
+// DefaultWindow is a window of a moderate number of records. A window of 0 is faster with small records: see
+// [Client.Producer].
 const DefaultWindow = 1024
 
 // Acked is the progress of a Producer. Records are acknowledged in the order they were sent.
@@ -44,26 +47,27 @@ var ErrProducerClosed = errors.New("producer is closed")
 type Producer struct {
 	writer recordWriter
 	cancel context.CancelFunc
-	window uint64
 	freed  chan struct{} // one token: records were acknowledged
 	done   chan struct{} // closed when receiving has ended
 
 	mu       sync.Mutex
-	progress Acked // guarded by mu
-	closed   bool  // guarded by mu
-	err      error // guarded by mu; why the stream broke, written before done is closed
+	window   sendWindow // guarded by mu
+	progress Acked      // guarded by mu
+	closed   bool       // guarded by mu
+	err      error      // guarded by mu; why the stream broke, written before done is closed
 }
 
-// Producer opens a stream that lives until ctx ends or Close is called. A window of 0 means DefaultWindow.
+// Producer opens a stream that lives until ctx ends or Close is called. The window is the most records that may be in
+// flight, and so in doubt if the stream breaks.
+//
+// A window of 0 allows 8 MiB instead, of which each record takes its size and 32 bytes. With a server before v0.5.0, it
+// also allows at most DefaultWindow records.
 func (c *Client) Producer(ctx context.Context, window int) (*Producer, error) {
 	return c.Log().Producer(ctx, window)
 }
 
 // Producer is [Client.Producer] for the topic.
 func (t *Topic) Producer(ctx context.Context, window int) (*Producer, error) {
-	if window <= 0 {
-		window = DefaultWindow
-	}
 	ctx, cancel := context.WithCancel(ctx)
 	writer, err := t.openWriter(ctx)
 	if err != nil {
@@ -73,7 +77,7 @@ func (t *Topic) Producer(ctx context.Context, window int) (*Producer, error) {
 	p := &Producer{
 		writer: writer,
 		cancel: cancel,
-		window: uint64(window),
+		window: newSendWindow(window, writer.serverWaits()),
 		freed:  make(chan struct{}, 1),
 		done:   make(chan struct{}),
 	}
@@ -100,6 +104,7 @@ func (p *Producer) receive() {
 			p.err = err
 		default:
 			p.progress.add(ack)
+			p.window.release(ack.count)
 		}
 		p.mu.Unlock()
 		if err != nil {
@@ -114,11 +119,16 @@ func (p *Producer) receive() {
 // stream is broken. Progress then shows which records were acknowledged. The record may be reused after
 // Send returns.
 func (p *Producer) Send(ctx context.Context, record *logv1.Record) error {
+	size := proto.Size(record)
+	// A server that is busy stops reading before the window is full. ctx must be able to end that wait too.
+	if err := p.writer.awaitSpace(ctx, size); err != nil {
+		return err
+	}
 	for {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		isAdmitted, err := p.admit()
+		isAdmitted, err := p.admit(size)
 		if err != nil {
 			return err
 		}
@@ -131,7 +141,7 @@ func (p *Producer) Send(ctx context.Context, record *logv1.Record) error {
 		case <-ctx.Done():
 		}
 	}
-	if err := p.writer.send(record); err != nil {
+	if err := p.writer.send(record, size); err != nil {
 		<-p.done // receive learns why the stream broke
 		return p.streamError()
 	}
@@ -139,7 +149,7 @@ func (p *Producer) Send(ctx context.Context, record *logv1.Record) error {
 }
 
 // admit counts a record as sent, before its acknowledgement can arrive. It returns false if the window is full.
-func (p *Producer) admit() (bool, error) {
+func (p *Producer) admit(size int) (bool, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {
@@ -147,7 +157,8 @@ func (p *Producer) admit() (bool, error) {
 		return false, p.err
 	case p.closed:
 		return false, ErrProducerClosed
-	case p.progress.Sent-p.progress.Acked >= p.window:
+	}
+	if !p.window.tryAdd(size) {
 		return false, nil
 	}
 	p.progress.Sent++

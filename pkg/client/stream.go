@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/record"
@@ -20,7 +21,12 @@ type ProduceStream struct {
 
 // recordWriter is one of the two protocols of a ProduceStream.
 type recordWriter interface {
-	send(*logv1.Record) error
+	// serverWaits reports whether the server has promised to slow the stream down, and not to refuse it, when it is busy.
+	serverWaits() bool
+	// awaitSpace waits until the writer can take a record of that encoded size. It fails only if ctx ends.
+	awaitSpace(ctx context.Context, size int) error
+	// send takes a record after awaitSpace. size is the result of proto.Size.
+	send(r *logv1.Record, size int) error
 	closeSend() error
 	receive() (*acknowledgement, error)
 }
@@ -49,7 +55,13 @@ func (t *Topic) ProduceStream(ctx context.Context) (*ProduceStream, error) {
 }
 
 // Send hands a record to the stream. If it fails, Recv returns the reason.
-func (s *ProduceStream) Send(record *logv1.Record) error { return s.writer.send(record) }
+func (s *ProduceStream) Send(record *logv1.Record) error {
+	size := proto.Size(record)
+	if err := s.writer.awaitSpace(context.Background(), size); err != nil { // the stream's end also ends the wait
+		return err
+	}
+	return s.writer.send(record, size)
+}
 
 // CloseSend tells the server that no more records follow.
 func (s *ProduceStream) CloseSend() error { return s.writer.closeSend() }
@@ -91,7 +103,12 @@ func (t *Topic) openSingleWriter(ctx context.Context) (w singleWriter, err error
 	return w, err
 }
 
-func (w singleWriter) send(r *logv1.Record) error {
+func (singleWriter) serverWaits() bool { return false }
+
+// awaitSpace does not wait, since gRPC tells of its flow control only by blocking a send.
+func (singleWriter) awaitSpace(context.Context, int) error { return nil }
+
+func (w singleWriter) send(r *logv1.Record, _ int) error {
 	if !w.topic.named {
 		return w.stream.SendMsg(&logv1.ProduceRequest{Record: r})
 	}

@@ -13,6 +13,9 @@ const (
 	MetadataPosition = "logd-position"
 	// MetadataLogTopic is the topic that the server's service Log writes. Servers send it in the header of ProduceBatchStream.
 	MetadataLogTopic = "logd-log-topic"
+	// MetadataStreamWaits is "true" in the header of ProduceBatchStream if the server slows its streams down while they
+	// have too much in flight. A node without it may end them with OVERLOADED instead.
+	MetadataStreamWaits = "logd-stream-waits"
 
 	// MetadataPrincipal is the principal on whose behalf a proxy calls, percent-encoded. Nodes trust this value only
 	// from proxies, so a proxy never forwards what a client sends under this name.

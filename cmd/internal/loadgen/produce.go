@@ -1,6 +1,7 @@
 package loadgen
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -8,7 +9,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/settings/defaults"
 	"github.com/logd-io/logd/internal/wait"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
@@ -17,7 +21,7 @@ import (
 // Load describes what Produce sends.
 type Load struct {
 	Size     int     // of a record's value, in bytes
-	InFlight int     // records at a time; streams divide them equally
+	InFlight int     // records at a time; streams divide them equally. 0, with Stream: a Producer's default window
 	Rate     float64 // records per second; 0: no limit
 	Stream   bool    // use streams instead of single calls
 }
@@ -58,7 +62,8 @@ func (b *Bench) Produce(ctx context.Context, l Load) {
 	record := &logv1.Record{Value: value}
 	t := &sendSchedule{records: b.opt.Records, rate: l.Rate, start: time.Now()}
 	if l.Stream {
-		b.runStreams(func(topic *client.Topic) { b.sendStream(ctx, topic, record, t, max(1, l.InFlight/b.streams())) })
+		inFlight := cmp.Or(l.InFlight, defaults.WindowBytes/(proto.Size(record)+defaults.WindowRecordBytes))
+		b.runStreams(func(topic *client.Topic) { b.sendStream(ctx, topic, record, t, max(1, inFlight/b.streams())) })
 		return
 	}
 	runConcurrently(l.InFlight, func(i int) { b.sendCalls(ctx, b.conns[i%len(b.conns)], record, t) })

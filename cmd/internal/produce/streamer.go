@@ -37,7 +37,8 @@ type Streamer struct {
 	err     error        // the first failure outside of current
 }
 
-// NewStreamer returns a Streamer for topic, which is the handle of t.Topic in c. The caller must close it.
+// NewStreamer returns a Streamer for topic, which is the handle of t.Topic in c. The window is that of
+// [client.Client.Producer]. The caller must close the Streamer.
 func NewStreamer(ctx context.Context, c *client.Client, topic *client.Topic, t Target, window int) (*Streamer, error) {
 	s := &Streamer{sender: sender{client: c, target: t}}
 	s.open = func(forJobs bool) (producer, error) {
@@ -48,7 +49,8 @@ func NewStreamer(ctx context.Context, c *client.Client, topic *client.Topic, t T
 		case t.Topic == "":
 			return nil, errJobWithoutTopic
 		}
-		return NewBatcher(ctx, window, s.sender.appendAll), nil
+		// A batch is one call, and the server may add headers to each record. So it keeps a limit on their number.
+		return NewBatcher(ctx, cmp.Or(window, client.DefaultWindow), s.sender.appendAll), nil
 	}
 	s.deleteKey = func(tombstone recordjson.Line) ([]client.Location, error) {
 		if t.Topic == "" || t.Due.IsSet {

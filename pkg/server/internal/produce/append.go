@@ -61,6 +61,7 @@ func (s *Service) serveAppend(stream grpc.ServerStream, isKafka bool) error {
 		submit:       s.submitAppend,
 		ack:          s.appendResponse,
 		isBacklogged: s.Replica.IsBacklogged,
+		backlogBytes: backloggedBytes,
 		awaitPacking: s.Replica.AwaitPacking,
 	}).run(s.Streams, stream)
 }

@@ -68,8 +68,9 @@ type stages struct {
 	submit func(w write) (submission, error)
 	// ack appends the encoded acknowledgement of a batch to out.
 	ack func(out []byte, b submission, r replica.Result) ([]byte, error)
-	// isBacklogged reports whether the stream may have only backloggedBytes in flight. It may be nil.
+	// isBacklogged reports whether the stream may have only backlogBytes in flight. It may be nil.
 	isBacklogged func() bool
+	backlogBytes int64
 	// awaitPacking is Replica.AwaitPacking. It may be nil.
 	awaitPacking func(ctx context.Context, bytes int)
 }
@@ -187,15 +188,20 @@ func (p *pipeline) throttle(ctx context.Context, w *write, received time.Time) {
 	p.credit = p.advance
 }
 
-// backloggedBytes is what a stream may have in flight while the leader has a backlog. With their full windows, a few
-// streams would fill log.max_in_flight, and all writers would be refused.
-const backloggedBytes = 5 * entry.FullBytes
+// What a stream may have in flight while the leader has a backlog. With their full windows, a few streams would fill
+// log.max_in_flight, and all writers would be refused.
+const (
+	// backloggedBytes is for a proxy, which carries many clients, and sends a refused batch again.
+	backloggedBytes = 5 * entry.FullBytes
+	// backloggedClientBytes is for a client, whose stream ends at a refusal. By default, over 300 such streams fit.
+	backloggedClientBytes = 64 << 10
+)
 
 // acquire waits until the stream may have cost more bytes in flight. It waits only for the stream's own batches.
 func (p *pipeline) acquire(ctx context.Context, cost int64) error {
 	var withheld int64
 	if p.isBacklogged != nil && p.isBacklogged() {
-		withheld = max(0, p.maxBytes-max(cost, backloggedBytes))
+		withheld = max(0, p.maxBytes-max(cost, p.backlogBytes))
 	}
 	if err := p.byteBudget.Acquire(ctx, cost+withheld); err != nil {
 		return err

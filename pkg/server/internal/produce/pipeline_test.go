@@ -106,7 +106,7 @@ func TestABacklogNarrowsTheWindow(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		const batch = 1 << 20
 		isBacklogged := false
-		p := newPipeline(appendWindow, appendBytes, nil, stages{isBacklogged: func() bool { return isBacklogged }})
+		p := newPipeline(appendWindow, appendBytes, nil, stages{isBacklogged: func() bool { return isBacklogged }, backlogBytes: backloggedBytes})
 		isAdmitted := func(cost int64) bool {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			defer cancel()

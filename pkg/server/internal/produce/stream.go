@@ -28,7 +28,7 @@ func (s *Service) ProduceBatchStream(stream grpc.ServerStream) error {
 		// An older proxy passes unknown methods through. It would hide no failover, and advance no session.
 		return status.Error(codes.Unimplemented, "the proxy lacks ProduceBatchStream; upgrade it, or use ProduceStream")
 	}
-	if err := stream.SetHeader(metadata.Pairs(record.MetadataLogTopic, record.DefaultTopic)); err != nil {
+	if err := stream.SetHeader(metadata.Pairs(record.MetadataLogTopic, record.DefaultTopic, record.MetadataStreamWaits, "true")); err != nil {
 		return err
 	}
 	return s.serveStream(stream, s.parseTopicRecords, func(out []byte, r replica.Result) []byte {
@@ -70,6 +70,8 @@ func (s *Service) serveStream(stream grpc.ServerStream, parse produceParser, app
 		ack: func(out []byte, _ submission, r replica.Result) ([]byte, error) {
 			return appendResponse(out, r), r.Parts[0].Err
 		},
+		isBacklogged: s.Replica.IsBacklogged,
+		backlogBytes: backloggedClientBytes,
 		awaitPacking: s.Replica.AwaitPacking,
 	}).run(s.Streams, stream)
 }
