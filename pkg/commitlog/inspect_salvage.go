@@ -119,16 +119,17 @@ func correctOneByte(data []byte, want uint32) (corrected []byte) {
 	return corrected
 }
 
-// IntactRecords returns the records of a batch if they match its link's checksum, whatever has happened to the rest of their
+// IntactRecords returns the decoded records of a batch if they match its link's checksum, whatever has happened to the rest of their
 // frame. Otherwise it returns nil.
 func (n *Inspection) IntactRecords(r *OffsetRecord) ([]byte, error) {
 	s := n.segmentOf(r.Index)
 	if s == nil || r.Link.Topic == 0 {
 		return nil, nil
 	}
-	records, err := s.bytesAt(r.Place+frameHeaderBytes+int64(r.Pos), int64(r.Len))
-	if err != nil || crc(records) != r.Link.CRC {
+	stored, err := s.bytesAt(r.Place+frameHeaderBytes+int64(r.Pos), int64(r.Len))
+	if err != nil || crc(stored) != r.Link.CRC {
 		return nil, err
 	}
+	records, _ := r.Decode(stored, allocOnHeap) // nil if they do not decode
 	return records, nil
 }

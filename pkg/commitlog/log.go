@@ -32,6 +32,7 @@ type Log struct {
 	offsets  *offsetIndex
 	scrubber scrubber
 	repairs  repairer
+	decoded  decodedCache
 
 	writing     sync.Mutex     // held by all calls that change entries; guards this group
 	starts      startFiles     //

@@ -9,7 +9,8 @@ import (
 // ReadChain returns complete consecutive batches of a topic, beginning with the batch that contains offset, which is
 // an offset in the topic. It returns at least one batch, and more while they fit in maxBytes, but may stop earlier.
 // The fields of an *OutOfRangeError are offsets in the topic, too. The function alloc provides memory as for ReadInto;
-// if it is nil, ReadChain allocates.
+// if it is nil, ReadChain allocates. It decodes compressed batches, unless c.MaxStored is set. Either way, maxBytes counts
+// their decoded size.
 //
 // ReadChain reads only the topic's parts of entries, and verifies them against Link.CRC. It reports
 // corruption as Read does, and never waits for a writer.
@@ -28,10 +29,14 @@ func (l *Log) ReadChain(c Chain, offset uint64, maxBytes int, alloc func(int) []
 		if err != nil {
 			return nil, err
 		}
-		if out := l.readParts(found, alloc); len(out) > 0 {
-			return out, nil
+		var out []RecordBatch
+		if c.MaxStored > 0 {
+			out, err = l.readLinked(withinStored(found, c.MaxStored), offset, alloc)
+		} else {
+			out, err = l.readDecoded(found, maxBytes, alloc, func(alloc func(int) []byte) ([]RecordBatch, error) {
+				return l.readLinked(found, offset, alloc)
+			})
 		}
-		out, err := l.readWithEntry(&found[0], offset, alloc)
 		var expired *OutOfRangeError
 		if !errors.As(err, &expired) {
 			return out, err
@@ -71,15 +76,28 @@ func (l *Log) BatchAt(position uint64) (Applied, error) {
 	return l.offsets.batchAt(position)
 }
 
+// readLinked returns the first of the found batches, and maybe the following ones, as they are stored. offset is a topic
+// offset within the first.
+func (l *Log) readLinked(found []batch, offset uint64, alloc func(int) []byte) ([]RecordBatch, error) {
+	if out := l.readParts(found, alloc); len(out) > 0 {
+		return out, nil
+	}
+	return l.readWithEntry(&found[0], offset, alloc)
+}
+
 // readWithEntry is the fallback for a batch b whose records could not be read on their own. It reads b's complete
 // entry, which shows whether the entry or the offset index is corrupt, and records that corruption. offset is a topic
 // offset within b.
 func (l *Log) readWithEntry(b *batch, offset uint64, alloc func(int) []byte) ([]RecordBatch, error) {
-	out, err := l.ReadInto(b.FirstOffset+offset-b.Link.Offset, 0, alloc)
+	out, err := l.readInto(asStored, b.FirstOffset+offset-b.Link.Offset, 0, alloc)
 	if err != nil {
 		return nil, err
 	}
-	if crc(out[0].Records) != b.Link.CRC {
+	stored := out[0].Records
+	if b.Decoded != 0 {
+		stored = out[0].Frame
+	}
+	if crc(stored) != b.Link.CRC {
 		return nil, l.offsets.reportCorruptedRecord(b, fmt.Sprintf("the records at position %d have another checksum than their link", b.FirstOffset))
 	}
 	return out[:1], nil

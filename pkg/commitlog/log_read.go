@@ -19,7 +19,7 @@ var batchPool = sync.Pool{New: func() any { return new([]batch) }}
 
 // Read returns complete batches, beginning with the one that contains the offset off. It returns at least one batch,
 // and more while they fit in maxBytes, but may stop earlier. It returns an *OutOfRangeError if off is outside [Lowest,
-// Visible).
+// Visible). It decodes compressed batches, and maxBytes counts their decoded size.
 //
 // Read verifies what comes from the disk against its frame's checksum. It never waits for
 // a writer, and any number of readers may call it.
@@ -30,15 +30,24 @@ func (l *Log) Read(off uint64, maxBytes int) ([]RecordBatch, error) {
 func allocOnHeap(n int) []byte { return make([]byte, n) }
 
 // ReadInto is like Read, but reads into memory that the caller provides. For each disk read it calls alloc(n), which
-// returns n bytes that need not be zeroed. That usually happens once, and never for entries in the tail cache. The
-// batches' records are in that memory, or in memory that never changes. The caller may reuse its memory when it no
+// returns n bytes that need not be zeroed. That usually happens once, and never for plain batches in the tail cache.
+// The batches' records are in that memory, or in memory that never changes. The caller may reuse its memory when it no
 // longer needs the batches.
 func (l *Log) ReadInto(off uint64, maxBytes int, alloc func(n int) []byte) ([]RecordBatch, error) {
-	return l.readInto(false, off, maxBytes, alloc)
+	return l.readInto(asRecords, off, maxBytes, alloc)
 }
 
-// readInto is ReadInto, or with entries ReadEntries.
-func (l *Log) readInto(entries bool, off uint64, maxBytes int, alloc func(n int) []byte) ([]RecordBatch, error) {
+// readForm says what a read returns of each batch.
+type readForm uint8
+
+const (
+	asRecords readForm = iota
+	asStored           // the records, or their frame
+	asEntries          // all the data of its entry
+)
+
+// readInto is ReadInto for any form.
+func (l *Log) readInto(form readForm, off uint64, maxBytes int, alloc func(n int) []byte) ([]RecordBatch, error) {
 	if err := l.check(); err != nil {
 		return nil, err
 	}
@@ -52,7 +61,7 @@ func (l *Log) readInto(entries bool, off uint64, maxBytes int, alloc func(n int)
 		l.mu.RLock()
 		generation := l.generation
 		l.mu.RUnlock()
-		out, err := l.read(entries, off, maxBytes, found, alloc)
+		out, err := l.read(form, off, maxBytes, found, alloc)
 		if err == nil {
 			return out, nil
 		}
@@ -69,7 +78,8 @@ func (l *Log) readInto(entries bool, off uint64, maxBytes int, alloc func(n int)
 }
 
 // read is one attempt of ReadInto. list is a reusable buffer for the batches that it finds.
-func (l *Log) read(entries bool, off uint64, maxBytes int, list *[]batch, alloc func(int) []byte) ([]RecordBatch, error) {
+func (l *Log) read(form readForm, off uint64, maxBytes int, list *[]batch, alloc func(int) []byte) ([]RecordBatch, error) {
+	entries := form == asEntries
 	found, err := l.offsets.findAbove(entries, off, maxBytes, (*list)[:0])
 	for i := range found {
 		found[i].withEntry = entries
@@ -78,6 +88,15 @@ func (l *Log) read(entries bool, off uint64, maxBytes int, list *[]batch, alloc 
 	if err != nil {
 		return nil, err
 	}
+	read := func(alloc func(int) []byte) ([]RecordBatch, error) { return l.readFound(found, maxBytes, alloc) }
+	if form == asRecords {
+		return l.readDecoded(found, maxBytes, alloc, read)
+	}
+	return read(alloc)
+}
+
+// readFound returns the first of the found batches, and maybe the following ones, as they are stored.
+func (l *Log) readFound(found []batch, maxBytes int, alloc func(int) []byte) (_ []RecordBatch, err error) {
 	out := make([]RecordBatch, 0, len(found))
 	l.mu.RLock()
 	if l.closed {
@@ -244,16 +263,22 @@ func (b *batch) appendRecords(out []RecordBatch, data []byte) (_ []RecordBatch, 
 	return append(out, b.toRecordBatch(data)), true
 }
 
-// toRecordBatch returns the RecordBatch with b's metadata and the given records.
-func (b *batch) toRecordBatch(records []byte) RecordBatch {
-	return RecordBatch{
+// toRecordBatch returns the RecordBatch with b's metadata and the given stored bytes.
+func (b *batch) toRecordBatch(stored []byte) RecordBatch {
+	out := RecordBatch{
 		FirstOffset: b.FirstOffset,
 		Count:       b.Count,
 		Timestamp:   b.Timestamp,
-		Records:     records,
 		Topic:       b.Link.Topic,
 		TopicOffset: b.Link.Offset,
 	}
+	if b.Decoded != 0 && !b.withEntry {
+		out.Frame = stored
+		out.Decoded = b.Decoded
+	} else {
+		out.Records = stored
+	}
+	return out
 }
 
 // noRecordsError returns the *CorruptError for a batch whose records are not where the offset index says.

@@ -5,7 +5,7 @@ import "errors"
 // This file serves a caller that copies the log's records elsewhere. Its reads reach down to Start, also below Lowest.
 
 // Batches appends the published batch that contains the offset off to an empty slice, and some of the following ones while
-// their records fit in maxBytes. It reads only the offset index.
+// their decoded records fit in maxBytes. It reads only the offset index.
 func (l *Log) Batches(dst []Applied, off uint64, maxBytes int) ([]Applied, error) {
 	list := batchPool.Get().(*[]batch)
 	defer batchPool.Put(list)
@@ -19,7 +19,7 @@ func (l *Log) Batches(dst []Applied, off uint64, maxBytes int) ([]Applied, error
 
 // ReadEntries is like ReadInto, but the Records of each batch are all the data of its entry.
 func (l *Log) ReadEntries(off uint64, maxBytes int, alloc func(n int) []byte) ([]RecordBatch, error) {
-	return l.readInto(true, off, maxBytes, alloc)
+	return l.readInto(asEntries, off, maxBytes, alloc)
 }
 
 // OffsetOfEntry returns the lowest readable offset in the entry at index or a later one, or Visible. Where the offset

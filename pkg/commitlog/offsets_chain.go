@@ -142,7 +142,7 @@ type goal struct {
 }
 
 func (g goal) isReached(b *batch) bool {
-	return b.topicNext() > g.offset && b.next() > g.position || g.bytes > 0 && b.Link.Bytes+uint64(b.Len) > g.bytes
+	return b.topicNext() > g.offset && b.next() > g.position || g.bytes > 0 && b.Link.Bytes+uint64(b.Size()) > g.bytes
 }
 
 // isFirst reports whether the link of b shows that no earlier batch reaches g.
@@ -201,7 +201,7 @@ func (v *view) follow(c Chain, offset uint64, maxBytes int, dst []batch) ([]batc
 		return dst, &OutOfRangeError{Offset: offset, Lowest: lowest, Next: c.Next}
 	}
 	dst = append(dst, first)
-	if first.next() == c.End || int(first.Len) >= maxBytes {
+	if first.next() == c.End || int(first.Size()) >= maxBytes {
 		return dst, nil
 	}
 	return v.extend(dst, &head, maxBytes), nil
@@ -231,7 +231,7 @@ func (v *view) extend(dst []batch, b *batch, maxBytes int) []batch {
 	}
 	slices.Reverse(dst[1:])
 	for i := range dst {
-		maxBytes -= int(dst[i].Len)
+		maxBytes -= int(dst[i].Size())
 		if maxBytes < 0 {
 			return dst[:i]
 		}

@@ -35,7 +35,7 @@ func (x *offsetIndex) findAbove(fromStart bool, off uint64, maxBytes int, dst []
 		n := sort.Search(len(x.recent), func(i int) bool { return x.recent[i].FirstOffset > off })
 		for i := n - 1; i < len(x.recent); i++ {
 			b := &x.recent[i]
-			maxBytes -= int(b.Len)
+			maxBytes -= int(b.Size())
 			if maxBytes < 0 && len(dst) > 0 {
 				break
 			}
@@ -65,7 +65,7 @@ func (x *offsetIndex) findAbove(fromStart bool, off uint64, maxBytes int, dst []
 		if err != nil {
 			return dst, x.noteIfCorrupted(f, err)
 		}
-		maxBytes -= int(b.Len)
+		maxBytes -= int(b.Size())
 		if maxBytes < 0 && len(dst) > 0 {
 			break
 		}

@@ -31,6 +31,12 @@ import (
 //	| u64   | u64    | u64      | u64   | u64  | crc u32 | u32   | slot u16 | slot u16 | u32 |
 //	+-------+--------+----------+-------+------+---------+-------+----------+----------+-----+
 //
+// The record of a compressed batch has no space for a further field. But its numbers are below 2^21, so "count" and "len"
+// take the decoded size in their upper bits:
+//
+//	count  low 11 bits of the decoded size | count, 21 bits
+//	len    1 | high 10 bits of the decoded size | len, 21 bits
+//
 // The types Link and shortcuts describe these fields. A file never mixes formats, so the last LOGDOFF1 file may be
 // sealed before it is full. The name of the next file says where it ends.
 //
@@ -41,6 +47,22 @@ const (
 	offsetSuffix      = ".off"
 	offsetHeaderBytes = 28 // without the zeros
 )
+
+// The bits of "count" and "len" for a compressed batch.
+const (
+	compressedFlag = 1 << 31
+	numberBits     = 21
+	numberMask     = 1<<numberBits - 1
+	lowSizeBits    = 32 - numberBits
+)
+
+// fitsRecord reports whether a record of the index can hold a.
+func (a *Applied) fitsRecord() bool {
+	if a.Decoded == 0 {
+		return a.Link.Topic == 0 || a.Len < compressedFlag
+	}
+	return a.Link.Topic != 0 && a.Decoded <= MaxDecodedBytes && a.Count <= numberMask && a.Len <= numberMask
+}
 
 // offsetFormat is the format of a file of the index. Its value is the size of a record.
 type offsetFormat int
@@ -107,9 +129,14 @@ func (f offsetFormat) append(buf []byte, b *batch) []byte {
 	le.PutUint64(r[8:], b.Index)
 	le.PutUint64(r[16:], uint64(b.Timestamp))
 	le.PutUint64(r[24:], uint64(b.newest))
-	le.PutUint32(r[32:], b.Count)
+	count, length := b.Count, b.Len
+	if b.Decoded != 0 {
+		count |= b.Decoded << numberBits
+		length |= compressedFlag | b.Decoded>>lowSizeBits<<numberBits
+	}
+	le.PutUint32(r[32:], count)
 	le.PutUint32(r[36:], b.Pos)
-	le.PutUint32(r[40:], b.Len)
+	le.PutUint32(r[40:], length)
 	le.PutUint32(r[44:], uint32(b.byteOffset/frameAlign))
 	if f == linkedFormat {
 		le.PutUint64(r[48:], b.Link.Topic)
@@ -139,6 +166,15 @@ func (f offsetFormat) decode(r []byte, slot int, b *batch) bool {
 	b.Len = le.Uint32(r[40:])
 	b.byteOffset = int64(le.Uint32(r[44:])) * frameAlign
 	b.slot = slot
+	b.Decoded = 0
+	if f == linkedFormat && b.Len&compressedFlag != 0 {
+		b.Decoded = b.Count>>numberBits | (b.Len&^compressedFlag)>>numberBits<<lowSizeBits
+		if b.Decoded == 0 || b.Decoded > MaxDecodedBytes {
+			return false
+		}
+		b.Count &= numberMask
+		b.Len &= numberMask
+	}
 	b.Link = Link{}
 	b.shortcuts = shortcuts{}
 	if f == linkedFormat {

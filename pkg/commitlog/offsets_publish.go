@@ -51,6 +51,10 @@ func (x *offsetIndex) derive(v *view, a *Applied) (err error) {
 	if a.FirstOffset != v.next || a.Count == 0 {
 		return &OffsetGapError{Want: v.next, Got: a.FirstOffset}
 	}
+	if !a.fitsRecord() {
+		return fmt.Errorf("publish offset %d: the index cannot hold %d records in %d bytes that decode to %d; a compressed batch needs a link and at most %d bytes",
+			a.FirstOffset, a.Count, a.Len, a.Decoded, MaxDecodedBytes)
+	}
 	b := batch{Applied: *a}
 	b.byteOffset, err = x.byteOffsetOf(b.Index)
 	if err != nil {

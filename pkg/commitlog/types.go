@@ -19,6 +19,8 @@ const (
 	// MaxEntryBytes limits the data of one entry, and with it the memory that
 	// corrupt data can make a decoder allocate.
 	MaxEntryBytes = 64 << 20
+	// MaxDecodedBytes limits Applied.Decoded.
+	MaxDecodedBytes = 1 << 20
 )
 
 // Options says where a log is and what its caller already knows about it.
@@ -97,6 +99,9 @@ type Applied struct {
 	Pos, Len    uint32
 	Timestamp   int64 // unix ns
 	Link        Link
+	// Decoded is 0 unless the Len bytes are a Zstandard frame. It is then the size of the records in that frame. Only a
+	// linked batch can be compressed.
+	Decoded uint32
 }
 
 // Link places a batch in a topic. Batches from before the first use of topics have the zero
@@ -105,8 +110,8 @@ type Link struct {
 	Topic    uint64 // id, never 0, never reused
 	Offset   uint64 // the offset of the batch's first record in its topic; a topic may begin at any offset
 	Previous uint64 // position after the topic's previous linked batch; 0: none
-	Bytes    uint64 // the size of the records of all earlier batches of the topic: the sum of their Len
-	CRC      uint32 // CRC-32C of the batch's records, so that they can be read without the rest of the entry
+	Bytes    uint64 // the size of the records of all earlier batches of the topic: the sum of their Size
+	CRC      uint32 // CRC-32C of the batch's stored bytes, so that they can be read without the rest of the entry
 }
 
 // Chain names the linked batches of one topic at one moment. The caller keeps it: the log has no
@@ -117,6 +122,9 @@ type Chain struct {
 	Next  uint64 // offset after its newest batch
 	Bytes uint64 // the total size of all its batches
 	Floor uint64 // records at positions below max(Floor, Lowest) are no longer readable; Floor may lie inside a batch
+
+	// MaxStored, unless it is 0, makes ReadChain return compressed batches undecoded. It limits the stored bytes of the read.
+	MaxStored int
 }
 
 // RecordBatch is a batch that Read returns. Records is Count × {uvarint length,
@@ -128,6 +136,9 @@ type RecordBatch struct {
 	Records     []byte
 	// Topic and TopicOffset are Link.Topic and Link.Offset. FirstOffset is the position.
 	Topic, TopicOffset uint64
+	// Frame and Decoded are set in place of Records for a compressed batch, but only with Chain.MaxStored.
+	Frame   []byte
+	Decoded uint32
 }
 
 // SlowSync is the duration from which an fdatasync is slow enough to report to an operator: about a heartbeat

@@ -62,8 +62,8 @@ func (s Spread) Sort(records []byte) []byte {
 // IsSpread reports whether the leader has divided the part's records among partitions.
 func (p *Part) IsSpread() bool { return p.Spread.Partitions > 0 }
 
-// Pieces yields a part for each run of p's records that go to one partition, with the run's byte offset in p.Records.
-// Each is joined to the one before it. A part that is not spread is its own only piece.
+// Pieces yields a part for each run of p's records that go to one partition, with the run's byte offset in p.Records,
+// or in its frames if it has any. Each is joined to the one before it. A part that is not spread is its own only piece.
 func (p *Part) Pieces(yield func(at uint32, piece Part) bool) {
 	if !p.IsSpread() {
 		yield(0, *p)
@@ -72,6 +72,10 @@ func (p *Part) Pieces(yield func(at uint32, piece Part) bool) {
 	piece := *p
 	piece.Spread = Spread{}
 	piece.NamesPartition = true
+	if p.Frames != nil {
+		p.framePieces(piece, yield)
+		return
+	}
 	piece.Count = 0
 	var from, to, current int
 	flush := func() bool {
@@ -85,9 +89,7 @@ func (p *Part) Pieces(yield func(at uint32, piece Part) bool) {
 				return
 			}
 			piece.Count = 0
-			piece.Joined = true
-			piece.Key = Key{}
-			piece.Done = nil
+			piece.join()
 			from = to
 		}
 		current = partition
@@ -95,6 +97,33 @@ func (p *Part) Pieces(yield func(at uint32, piece Part) bool) {
 		to += len(rec)
 	}
 	flush()
+}
+
+// framePieces is Pieces for a compressed part, whose frames are its pieces. piece has the fields of the first.
+func (p *Part) framePieces(piece Part, yield func(at uint32, piece Part) bool) {
+	var at uint32
+	rest := p.Records
+	for i := range p.Frames {
+		frame := &p.Frames[i]
+		piece.Topic = RowName(p.Topic, int(frame.Partition))
+		piece.Count = frame.Count
+		piece.Frames = p.Frames[i : i+1 : i+1]
+		if p.Records != nil {
+			piece.Records, rest = rest[:frame.Size:frame.Size], rest[frame.Size:]
+		}
+		if !yield(at, piece) {
+			return
+		}
+		at += uint32(len(frame.Data))
+		piece.join()
+	}
+}
+
+// join makes p a later part of its group.
+func (p *Part) join() {
+	p.Joined = true
+	p.Key = Key{}
+	p.Done = nil
 }
 
 // HasPartitionName reports whether the writer has named a partition.

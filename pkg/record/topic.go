@@ -19,6 +19,9 @@ type Part struct {
 	Topic   string
 	Count   uint32
 	Records []byte // Count times {uvarint length, record}
+	// Frames has the records compressed, if the log stores them so. Only the leader sets it. Records is then nil until
+	// somebody decodes them.
+	Frames []Frame
 
 	Key         Key           // the hash of the group's request id, on its first part; zero: it has none
 	Done        *Mark         // finishes a record of a cursor or queue, atomically with the group; only on its first part

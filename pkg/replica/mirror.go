@@ -66,7 +66,7 @@ func (r *Replica) floorOfCopy(name string) (entry.Boundary, error) {
 // Copy appends batches from the source cluster to the local copies of their topics, and returns nil once the copies
 // have all batches. The batches form one entry, so the promotion of a copy comes either before or after all of them.
 func (r *Replica) Copy(ctx context.Context, source string, batches []entry.CopiedBatch) error {
-	data, err := entry.Copy(source, batches)
+	data, err := entry.Copy(source, r.submitter.CompressCopies(batches))
 	if err != nil {
 		return err
 	}

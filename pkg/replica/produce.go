@@ -29,7 +29,7 @@ func (r *Replica) newSubmitter() *admit.Submitter {
 		Stamp:         func() int64 { return r.clock.Read().Stamp.UnixNano() },
 		GrowthError:   func(topic string, perRecord int) error { return &GrowthError{Topic: topic, PerRecord: perRecord} },
 		LeftOutError:  func(cursor record.Consumer, why string) error { return &LeftOutError{Cursor: cursor, Why: why} },
-		Catalog:       r.topics, Consumers: r.consumers, Reserve: r.reserve, Logger: r.logger,
+		Catalog:       r.topics, Consumers: r.consumers, Reserve: r.reserve, Logger: r.logger, Registerer: r.cfg.Registerer,
 	})
 }
 
@@ -92,7 +92,7 @@ func diskLowError(s space.Shortfall) error {
 // most a second, or until ctx ends. Submit never waits, so acknowledgements, commits and the leader's own records are exempt.
 func (r *Replica) AwaitPacking(ctx context.Context, bytes int) {
 	if p := r.Packer(); p != nil && bytes > 0 {
-		p.Throttle(ctx, bytes)
+		p.Throttle(ctx, r.submitter.LessSavings(bytes)) // the packer's rate counts the bytes of segments
 	}
 }
 

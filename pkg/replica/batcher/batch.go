@@ -75,6 +75,7 @@ func (b *Batch) Refuse(at, n int, err error) {
 		b.refusals[i] = err
 		p.Refused = true
 		p.Records = nil
+		p.Frames = nil
 		p.Done = nil
 		p.If = nil
 	}
@@ -162,7 +163,11 @@ func (b *Batch) Check() error {
 		return &record.InvalidError{Field: "first_sequence", Why: "sequences wrap around"}
 	}
 	for i := range b.Parts {
-		if p := &b.Parts[i]; !p.Refused {
+		p := &b.Parts[i]
+		if p.Frames != nil { // the leader may still change the records, and nothing proves that the frames have them
+			return &record.InvalidError{Field: "parts", Why: "only the leader compresses records; send them without frames"}
+		}
+		if !p.Refused {
 			if err := record.CheckBatch(p.Records, p.Count); err != nil {
 				return err
 			}
@@ -179,12 +184,12 @@ func (b *Batch) MaxBytes() int {
 	return entry.MaxBatchBytes
 }
 
-// RecordBytes returns the size of all records that the batch brings into the log.
+// RecordBytes returns the size of all records that the batch brings into the log, before compression.
 func (b *Batch) RecordBytes() int {
 	size := entry.EchoesSize(b.Echoes)
 	for i := range b.Parts {
 		if !b.Parts[i].Refused {
-			size += len(b.Parts[i].Records)
+			size += b.Parts[i].RecordBytes()
 		}
 	}
 	return size

@@ -159,7 +159,8 @@ func (b *Batcher) Submit(batch Batch) (*PendingBatch, error) {
 		}
 	}
 	stored := p.batch.stored()
-	p.size = int64(stored.Size())
+	p.saved = p.batch.savedBytes()
+	p.size = int64(stored.Size()) + p.saved
 	p.isLarge = batch.RecordBytes() > entry.MaxBatchBytes
 	var m *machine.Machine
 	if batch.SentAt != nil {

@@ -29,13 +29,19 @@ func (p *PendingBatch) copyRecords() error {
 	stored := b.stored()
 	alone := proposal{waiting: []*PendingBatch{p}, size: int64(stored.Size())}
 	p.payload = alone.encode()
-	return entry.Batches(p.payload, func(encoded *entry.Batch) {
+	hasRequestIDs := slices.ContainsFunc(b.Parts, hasRequestID)
+	return entry.BatchesAsStored(p.payload, func(encoded *entry.Batch) {
 		for i := range b.Parts {
-			records := encoded.Parts[i].Records
-			if b.sorted != nil && !bytes.Equal(records, b.Parts[i].Records) {
-				records = bytes.Clone(b.Parts[i].Records) // the results go by the client's order
+			part := &b.Parts[i]
+			records := encoded.Parts[i].Records // nil if it is compressed
+			// The results of a spread part go by the client's order.
+			isReordered := part.IsSpread() && !bytes.Equal(records, part.Records)
+			// A reused request id is found by comparing records.
+			if isReordered || part.Frames != nil && hasRequestIDs {
+				records = bytes.Clone(part.Records)
 			}
-			b.Parts[i].Records = records
+			part.Records = records
+			part.Frames = encoded.Parts[i].Frames
 		}
 		b.sorted = nil
 	})

@@ -31,6 +31,7 @@ type PendingBatch struct {
 	onePart   [1]PartResult         // saves most batches an allocation for res.Parts
 
 	payload    []byte          // its own entry, from copyRecords until it is queued
+	saved      int64           // the bytes of size that compression keeps out of the entry
 	pieceBytes int             // see Batch.pieceBytes
 	unlocated  []unlocatedPart // verify completes their results
 }

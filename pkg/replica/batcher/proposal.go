@@ -16,6 +16,7 @@ import (
 type proposal struct {
 	waiting       []*PendingBatch
 	size          int64         // the sum of their sizes
+	saved         int64         // the sum of theirs
 	pieceBytes    int           // the sum of theirs
 	term          uint64        // the term in which its batches were checked; 0: none needs a check
 	done          chan struct{} // closed when all have their outcomes
@@ -48,6 +49,7 @@ func (pr *proposal) add(p *PendingBatch) {
 	p.payload = nil // a slow client may hold p for long
 	pr.waiting = append(pr.waiting, p)
 	pr.size += p.size
+	pr.saved += p.saved
 	pr.pieceBytes += p.pieceBytes
 	pr.term = max(pr.term, p.term)
 	pr.hasConditions = pr.hasConditions || p.lookups != nil || p.batch.watches != nil
@@ -88,7 +90,7 @@ func (b *Batch) isPlain() bool {
 	p := &b.Parts[0]
 	needsOwnVerdict := hasRequestID(*p) || p.Refused || p.Done != nil
 	mayConflict := p.Conditional || p.NeedsKeys()
-	hasOwnFields := p.Due != 0 || p.IsExempt || p.Kafka != nil
+	hasOwnFields := p.Due != 0 || p.IsExempt || p.Kafka != nil || p.Frames != nil
 	isUnspread := p.Spread == record.Spread{} // merged records would no longer be sorted
 	return isUnspread && !needsOwnVerdict && !mayConflict && !hasOwnFields
 }
@@ -102,7 +104,7 @@ func (pr *proposal) encode() []byte {
 	for range pr.merges {
 		batches++
 	}
-	out := entry.BeginData(make([]byte, 0, 1+binary.MaxVarintLen32+pr.size), batches)
+	out := entry.BeginData(make([]byte, 0, 1+binary.MaxVarintLen32+pr.size-pr.saved), batches)
 	for merged := range pr.merges {
 		out = appendMerged(out, merged)
 	}

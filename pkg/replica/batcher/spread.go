@@ -10,6 +10,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
@@ -151,6 +152,10 @@ func (p *PendingBatch) spreadResult(from, to, i int, o machine.PartOutcome, base
 	unknown := PartResult{Err: ErrOutcomeUnknown}
 	part := &p.batch.Parts[i]
 	if part.Refused || o.Spread.Partitions > 1 && !p.batch.ReadsLocations {
+		return unknown
+	}
+	// copyRecords keeps only the frames of a part that is not spread, but its topic may have grown since.
+	if entry.DecodeRecords(part) != nil {
 		return unknown
 	}
 	r := PartResult{Locations: make([]record.Location, 0, part.Count), Duplicate: o.Verdict != machine.Accepted, Resent: o.Verdict == machine.Repeated}

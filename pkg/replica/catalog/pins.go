@@ -116,7 +116,7 @@ func (c *Catalog) bytesAround(v *View, t *Topic, offset record.Offset) (from, to
 		return 0, 0, err
 	}
 	i -= a.Link.Offset
-	size := uint64(a.Len)
+	size := uint64(a.Size())
 	count := uint64(a.Count)
 	return a.Link.Bytes + size*i/count, a.Link.Bytes + size*(i+1)/count, nil
 }

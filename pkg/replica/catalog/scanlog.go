@@ -69,11 +69,14 @@ func GroupOf(b *pack.Batch) (Group, error) {
 
 // logReader reads the log's batches with their dones. One goroutine uses it.
 type logReader struct {
-	log     Log
+	log         Log
+	keepsFrames bool // compressed batches stay undecoded
+
 	found   []commitlog.Applied
 	batches []pack.Batch
 	index   uint64
-	dones   map[uint32]string // of the entry at index, by the byte offsets of its parts
+	dones   map[uint32]string       // of the entry at index, by the byte offsets of its parts
+	sums    map[uint32]pack.Summary // likewise of its frames, with keepsFrames
 }
 
 // read returns some wanted batches at the positions [from, to), possibly none, and the position at which to continue. The
@@ -101,13 +104,13 @@ func (r *logReader) read(from, to record.Position, wants func(*pack.Batch) bool,
 			entries, err = r.log.ReadEntries(uint64(max(b.Position, from)), scanStep, buffer)
 		}
 		if err == nil {
-			err = r.complete(b, a, &entries[0])
+			err = r.complete(b, a, &entries[0], buffer)
 		}
 		if err != nil {
 			return nil, from, err
 		}
 		if e := &entries[0]; len(e.Records) > entry.MaxBatchBytes {
-			return r.finishEntry(*a, e, from, to, wants)
+			return r.finishEntry(*a, e, from, to, wants, buffer)
 		}
 		entries = entries[1:]
 	}
@@ -116,7 +119,7 @@ func (r *logReader) read(from, to record.Position, wants func(*pack.Batch) bool,
 
 // finishEntry ends a read with the batches that follow last in its entry e. Each part of a large Kafka batch would
 // otherwise read and verify the whole entry again.
-func (r *logReader) finishEntry(last commitlog.Applied, e *commitlog.RecordBatch, from, to record.Position, wants func(*pack.Batch) bool) (_ []pack.Batch, next record.Position, err error) {
+func (r *logReader) finishEntry(last commitlog.Applied, e *commitlog.RecordBatch, from, to record.Position, wants func(*pack.Batch) bool, buffer func(int) []byte) (_ []pack.Batch, next record.Position, err error) {
 	next = r.batches[len(r.batches)-1].PositionAfter()
 	r.found, err = r.log.Batches(r.found[:0], last.FirstOffset, len(e.Records))
 	if err != nil {
@@ -130,7 +133,7 @@ func (r *logReader) finishEntry(last commitlog.Applied, e *commitlog.RecordBatch
 			continue
 		}
 		e.FirstOffset = a.FirstOffset
-		if err := r.complete(&b, a, e); err != nil {
+		if err := r.complete(&b, a, e, buffer); err != nil {
 			return nil, from, err
 		}
 		r.batches = append(r.batches, b)
@@ -138,20 +141,47 @@ func (r *logReader) finishEntry(last commitlog.Applied, e *commitlog.RecordBatch
 	return r.batches, next, nil
 }
 
-func (r *logReader) complete(b *pack.Batch, a *commitlog.Applied, e *commitlog.RecordBatch) error {
+// complete gives b, which is the batch a in the entry e, its records and its done. buffer provides the memory for decoding.
+func (r *logReader) complete(b *pack.Batch, a *commitlog.Applied, e *commitlog.RecordBatch, buffer func(int) []byte) (err error) {
 	if e.FirstOffset != a.FirstOffset || uint64(a.Pos)+uint64(a.Len) > uint64(len(e.Records)) {
 		return ErrRestoring // the index was replaced between the two reads
 	}
 	if a.Link.Topic != 0 && a.Index != r.index {
 		r.index, r.dones = 0, nil
-		if err := entry.Batches(e.Records, r.noteDones); err != nil {
+		clear(r.sums)
+		if err := entry.BatchesAsStored(e.Records, r.note); err != nil {
 			return err
 		}
 		r.index = a.Index
 	}
-	b.Records = e.Records[a.Pos:][:a.Len:a.Len]
 	b.Done = r.dones[a.Pos]
-	return nil
+	stored := e.Records[a.Pos:][:a.Len:a.Len]
+	if summary, ok := r.sums[a.Pos]; ok && a.Decoded != 0 {
+		b.Compressed = &pack.Compressed{Frame: stored, Size: int(a.Decoded), Summary: summary}
+		return nil
+	}
+	b.Records, err = a.Decode(stored, buffer)
+	return err
+}
+
+func (r *logReader) note(b *entry.Batch) {
+	r.noteDones(b)
+	if r.keepsFrames {
+		r.noteSums(b)
+	}
+}
+
+func (r *logReader) noteSums(b *entry.Batch) {
+	for i := range b.Parts {
+		at := b.PartPos[i]
+		for _, frame := range b.Parts[i].Frames {
+			if r.sums == nil {
+				r.sums = make(map[uint32]pack.Summary)
+			}
+			r.sums[at] = pack.Summary{Sum: frame.Sum, MaxTimestamp: frame.MaxTimestamp, HasUntimed: frame.HasUntimed}
+			at += uint32(len(frame.Data))
+		}
+	}
 }
 
 func (r *logReader) noteDones(b *entry.Batch) {
@@ -185,6 +215,15 @@ func (r *logReader) noteDones(b *entry.Batch) {
 // Unpacked yields the log's batches at the positions [from, to) of which the rules retain anything, and ends with the first
 // error. A batch is valid until the next.
 func (c *Catalog) Unpacked(from, to record.Position, rules manifest.Rules) iter.Seq2[*pack.Batch, error] {
+	return c.unpacked(from, to, rules, false)
+}
+
+// UnpackedAsStored is like Unpacked, but a compressed batch has Compressed in place of its Records.
+func (c *Catalog) UnpackedAsStored(from, to record.Position, rules manifest.Rules) iter.Seq2[*pack.Batch, error] {
+	return c.unpacked(from, to, rules, true)
+}
+
+func (c *Catalog) unpacked(from, to record.Position, rules manifest.Rules, keepsFrames bool) iter.Seq2[*pack.Batch, error] {
 	return func(yield func(*pack.Batch, error) bool) {
 		var memory []byte
 		buffer := growing(&memory)
@@ -194,7 +233,7 @@ func (c *Catalog) Unpacked(from, to record.Position, rules manifest.Rules) iter.
 			ranges = rule.Retained(ranges[:0], &b.Batch)
 			return len(ranges) > 0
 		}
-		r := logReader{log: c.log}
+		r := logReader{log: c.log, keepsFrames: keepsFrames}
 		for at := from; at < to; {
 			memory = memory[:0]
 			batches, next, err := r.read(at, to, wants, buffer)

@@ -10,6 +10,7 @@
 package entry
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -51,7 +52,7 @@ func CheckBatchBytes(n int) error {
 //	  succeed  type 4 | former uuid, 36 characters | uuid, 36 characters
 //
 // parts.go, marks.go, topics.go, consumers.go and mirror.go have the layouts of topics, consumers and mirrors.
-// groups.go and commits.go have those of Kafka's groups.
+// groups.go and commits.go have those of Kafka's groups, and frames.go that of compressed parts.
 const (
 	kindData    = 1
 	kindControl = 2
@@ -124,7 +125,7 @@ type Batch struct {
 	Pos, Len      uint32 // where in the payload the batch's body is
 
 	Parts   []record.Part
-	PartPos []uint32 // where in the payload the records of each part begin
+	PartPos []uint32 // where in the payload the records of each part begin, or its frames
 	Creator uint64   // identifies the principal, for the limits on creating topics; 0: an administrator
 	Legacy  bool     // it has the layout from before topics; see CheckLegacy
 	Copied  bool     // a mirror has copied its one part
@@ -171,9 +172,23 @@ func appendHeader(dst []byte, h *Batch, flags byte, n int) []byte {
 	return binary.LittleEndian.AppendUint32(dst, uint32(n))
 }
 
-// Batches passes every batch of a data entry to the callback, in order. It reads headers only.
-// h is valid until the callback returns.
+// Batches passes every batch of a data entry to the callback, in order. It decodes compressed parts, so each part has its
+// Records. h is valid until the callback returns.
 func Batches(payload []byte, each func(h *Batch)) error {
+	var failed error
+	err := BatchesAsStored(payload, func(h *Batch) {
+		for i := 0; i < len(h.Parts) && failed == nil; i++ {
+			failed = DecodeRecords(&h.Parts[i])
+		}
+		if failed == nil {
+			each(h)
+		}
+	})
+	return cmp.Or(failed, err)
+}
+
+// BatchesAsStored is like Batches, but reads headers only. A compressed part has Frames and no Records.
+func BatchesAsStored(payload []byte, each func(h *Batch)) error {
 	if len(payload) == 0 {
 		return ErrMalformed
 	}
@@ -198,6 +213,7 @@ func Batches(payload []byte, each func(h *Batch)) error {
 	parts := memory.part[:]
 	partPos := memory.partPos[:]
 	digests := memory.digest[:]
+	decodedBytes := 0
 	for range n {
 		p := payload[pos:]
 		if len(p) < batchFixedBytes {
@@ -231,7 +247,7 @@ func Batches(payload []byte, each func(h *Batch)) error {
 		}
 		at := len(p) - len(f.Rest)
 		isCountValid := (h.Count == 0) == (flags == flagMarks)
-		// A record takes at least a byte. Only parts may count records that they lack: refused parts and holes.
+		// A record takes at least a byte. Only parts may count more: refused parts, holes and compressed parts.
 		lacksRecords := h.Count > h.Len && flags&flagParts == 0
 		if uint64(h.Len) > uint64(len(p)-at) || !isCountValid || lacksRecords {
 			return fmt.Errorf("%w: %d records in %d bytes at %d", ErrMalformed, h.Count, h.Len, pos)
@@ -257,6 +273,10 @@ func Batches(payload []byte, each func(h *Batch)) error {
 		}
 		if h.Digests != nil && len(h.Digests) != len(h.Parts) {
 			return fmt.Errorf("%w: %d digests for %d parts at %d", ErrMalformed, len(h.Digests), len(h.Parts), pos)
+		}
+		decodedBytes += h.decodedBytes()
+		if decodedBytes > maxDecodedBytes {
+			return fmt.Errorf("%w: its frames have more than %d bytes of records", ErrMalformed, maxDecodedBytes)
 		}
 		each(h)
 		pos += at + int(h.Len)

@@ -31,7 +31,8 @@ const (
 
 	// LargeExtension is a part above MaxBatchBytes. Older nodes could store it, but neither read, back up nor mirror it.
 	LargeExtension Extension = "a record above 1 MiB"
-	// CompressionExtension is the setting of a topic. Kafka's compression.type alone is none, since format 4 stores it.
+	// CompressionExtension is the setting of a topic, or a compressed part.
+	// Kafka's compression.type alone is none, since format 4 stores it.
 	CompressionExtension Extension = "compression"
 	// The next three are settings of a queue.
 	uniqueExtension      Extension = "unique"
@@ -238,6 +239,8 @@ func markExtension(m *record.Mark) Extension {
 func partExtension(p *record.Part) (_ Extension, topic string) {
 	switch x := extrasOf(p); {
 	case p.Refused:
+	case p.Frames != nil:
+		return CompressionExtension, p.Topic
 	case record.IsLarge(len(p.Records)) && p.Kafka == nil: // the leader refuses a Kafka client's itself, as too large
 		return LargeExtension, p.Topic
 	case p.If != nil && p.If.IsWhole:
@@ -268,6 +271,6 @@ func ExtensionOf(data []byte) (x Extension, topic string, err error) {
 		return x, topic, err
 	}
 	var found finding
-	err = Batches(data, func(b *Batch) { found.note(b.Extension()) })
+	err = BatchesAsStored(data, func(b *Batch) { found.note(b.Extension()) })
 	return found.extension, found.topic, err
 }

@@ -273,10 +273,16 @@ type CopiedBatch struct {
 	// Format 3 adds the following; see Batch.SourceIndex and Batch.InputID.
 	SourceIndex, InputID uint64
 	Done                 *record.Mark // from DecodeDone
+
+	Frames []record.Frame // the leader sets it if the copy compresses its records
 }
 
 // IsHole reports whether the batch only takes up offsets.
 func (b *CopiedBatch) IsHole() bool { return len(b.Records) == 0 && b.Count > 0 && b.Done == nil }
+
+func (b *CopiedBatch) part() record.Part {
+	return record.Part{Topic: b.Topic, Count: b.Count, Records: b.Records, Frames: b.Frames, Conditional: true, Expected: b.First, Done: b.Done}
+}
 
 // checkSize lets only a single record exceed MaxBatchBytes. The source has accepted it, so max.message.bytes does not apply.
 func (b *CopiedBatch) checkSize() error {
@@ -293,6 +299,7 @@ func Copy(source string, batches []CopiedBatch) ([]byte, error) {
 		return nil, &record.InvalidError{Field: "batches", Why: "a copy needs the uuid of its source and at least one batch"}
 	}
 	size := 1 + binary.MaxVarintLen32
+	recordBytes := 0
 	for i := range batches {
 		b := &batches[i]
 		if err := errors.Join(record.CheckTopic(b.Topic), b.checkSize()); err != nil {
@@ -302,7 +309,15 @@ func Copy(source string, batches []CopiedBatch) ([]byte, error) {
 		if err := record.CheckBatch(b.Records, b.Count); err != nil && !b.IsHole() {
 			return nil, err
 		}
-		size += CopyOverhead + len(b.Topic) + len(b.Records)
+		p := b.part()
+		size += CopyOverhead + len(b.Topic) + p.StoredBytes()
+		if p.Frames != nil {
+			size += maxExtrasBytes + frameTableSize(p.Frames)
+		}
+		recordBytes += len(b.Records)
+	}
+	if recordBytes > maxDecodedBytes { // a committed entry with more would stop every node
+		return nil, &record.InvalidError{Field: "batches", Why: fmt.Sprintf("they have %d bytes, and the limit is %d; send fewer", recordBytes, maxDecodedBytes)}
 	}
 	data := BeginData(make([]byte, 0, size), len(batches))
 	h := Batch{Producer: PackUUID(source), Copied: true, Parts: make([]record.Part, 1)}
@@ -312,7 +327,7 @@ func Copy(source string, batches []CopiedBatch) ([]byte, error) {
 		h.Timestamp = b.Timestamp
 		h.FirstSeq = b.SourceIndex
 		h.Creator = b.InputID
-		h.Parts[0] = record.Part{Topic: b.Topic, Count: b.Count, Records: b.Records, Conditional: true, Expected: b.First, Done: b.Done}
+		h.Parts[0] = b.part()
 		data = AppendParts(data, &h)
 	}
 	return data, nil

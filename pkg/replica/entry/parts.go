@@ -14,7 +14,8 @@ import (
 //	part   flags u8 | name length u8 | topic name | count u32
 //	       | request id 16B, if flags&1 | expected offset u64, if flags&2 | mark, if flags&16
 //	       | due time i64, if flags&32 | length u8 and the message of conditionFields, if flags&64
-//	       | from format 4 on: length u8 and the message of partExtras.fields, if flags&128 | records length u32 | records
+//	       | from format 4 on: length u8 and the message of partExtras.fields, if flags&128
+//	       | from format 5 on: the table of frames.go, if that message says so | records length u32 | records
 //
 // flags&4 joins a part to the one before it. A part with flags&8 was refused by the leader, and has
 // neither a name nor records.
@@ -30,7 +31,7 @@ const (
 
 	partFixedBytes    = 1 + 1 + 4 + 4
 	maxConditionBytes = 1 + 3*2 + 8*11
-	maxExtrasBytes    = 1 + 5*2 + 3*11 + 4 + 6 // a spread is smaller than the fields of Kafka, which it excludes
+	maxExtrasBytes    = 1 + 6*2 + 3*11 + 4 + 6 // a spread is smaller than the fields of Kafka, which it excludes
 )
 
 func conditionFields(k *record.KeyCondition, c *row.Codec) {
@@ -55,6 +56,7 @@ type partExtras struct {
 	namesPartition      bool
 	isKafka             bool
 	spread              record.Spread
+	isCompressed        bool // from format 5 on
 
 	// The rest is zero unless a Kafka producer is idempotent.
 	producer       uint64 // its id plus 1
@@ -70,6 +72,7 @@ func extrasOf(p *record.Part) partExtras {
 		return partExtras{}
 	}
 	x := partExtras{hasWriter: p.HasWriter, isExempt: p.IsExempt, namesPartition: p.NamesPartition, isKafka: p.Kafka != nil, spread: p.Spread}
+	x.isCompressed = p.Frames != nil
 	if p.Done != nil {
 		x.span = p.Done.Span
 	}
@@ -97,6 +100,7 @@ func (x *partExtras) fields(c *row.Codec) {
 	row.Int(c, 11, &x.spread.Partitions)
 	row.Int(c, 12, &x.spread.Keyless)
 	c.Bool(13, &x.spread.IsDeclined)
+	c.Bool(14, &x.isCompressed)
 }
 
 func (x *partExtras) append(dst []byte) []byte {
@@ -108,7 +112,7 @@ func (x *partExtras) append(dst []byte) []byte {
 	return dst
 }
 
-// extras reads what partExtras.append wrote into p.
+// extras reads what partExtras.append wrote into p, and the frames that it announces.
 func (f *Fields) extras(p *record.Part) error {
 	var x partExtras
 	c := row.Reader(f.Take(int(f.U8())))
@@ -130,6 +134,9 @@ func (f *Fields) extras(p *record.Part) error {
 	if p.Done != nil {
 		p.Done.Span = x.span
 	}
+	if x.isCompressed {
+		p.Frames = f.frames()
+	}
 	f.Short = f.Short || x == partExtras{} || x != extrasOf(p)
 	return nil
 }
@@ -138,7 +145,7 @@ func (f *Fields) extras(p *record.Part) error {
 func partsSize(parts []record.Part) int {
 	size := 8
 	for i := range parts {
-		size += partFixedBytes + requestIDBytes + 8 + len(parts[i].Topic) + len(parts[i].Records)
+		size += partFixedBytes + requestIDBytes + 8 + len(parts[i].Topic) + frameTableSize(parts[i].Frames) + parts[i].StoredBytes()
 		if done := parts[i].Done; done != nil {
 			size += MarksSize(*done)
 		}
@@ -159,7 +166,7 @@ func partsSize(parts []record.Part) int {
 func AppendParts(dst []byte, h *Batch) []byte { return BeginParts(dst, h, 0) }
 
 // BeginParts is like AppendParts, but the caller then appends extra more bytes of records for the last part. The counts
-// must include those records.
+// must include those records, and that part must not be compressed.
 func BeginParts(dst []byte, h *Batch, extra int) []byte {
 	if h.Legacy {
 		return appendLegacy(dst, h, extra)
@@ -174,6 +181,7 @@ func BeginParts(dst []byte, h *Batch, extra int) []byte {
 			// sequence.
 			p.Topic = ""
 			p.Records = nil
+			p.Frames = nil
 			p.Done = nil
 			p.If = nil
 		}
@@ -205,6 +213,10 @@ func BeginParts(dst []byte, h *Batch, extra int) []byte {
 		}
 		if hasExtras {
 			dst = extras.append(dst)
+		}
+		if p.Frames != nil {
+			dst = appendFrames(dst, &p)
+			continue
 		}
 		size := len(p.Records)
 		if i == len(h.Parts)-1 {
@@ -242,8 +254,10 @@ func CheckParts(parts []record.Part, count uint32) error {
 			first = p
 		}
 		switch {
-		case p.Count == 0, !p.Refused && uint64(p.Count) > uint64(len(p.Records)):
-			return invalid("part %d has %d records in %d bytes", i, p.Count, len(p.Records))
+		case p.Count == 0, !p.Refused && uint64(p.Count) > uint64(p.RecordBytes()):
+			return invalid("part %d has %d records in %d bytes", i, p.Count, p.RecordBytes())
+		case p.Frames != nil && !hasValidFrames(p):
+			return invalid("part %d cannot be compressed, or its frames do not fit it", i)
 		case p.Joined && (i == 0 || p.Key != record.Key{}):
 			return invalid("part %d is joined, and is the first or has a request key", i)
 		case p.Done != nil && (p.Joined || CheckMarks(*p.Done) != nil):
@@ -328,9 +342,10 @@ func (h *Batch) decodeParts(body []byte) error {
 				return err
 			}
 		}
-		size := f.U32()
-		h.PartPos = append(h.PartPos, h.Pos+uint32(len(body)-len(f.Rest)))
-		p.Records = f.Take(int(size))
+		if p.Frames == nil {
+			p.Records = f.Take(int(f.U32()))
+		}
+		h.PartPos = append(h.PartPos, h.Pos+uint32(len(body)-len(f.Rest)-p.StoredBytes()))
 		h.Parts = append(h.Parts, p)
 	}
 	h.decodeEchoes(&f)

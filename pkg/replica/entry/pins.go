@@ -90,7 +90,7 @@ func (h *Batch) IsHole() bool {
 		return false
 	}
 	p := &h.Parts[0]
-	if len(p.Records) > 0 || !p.Conditional || p.Count != h.Count {
+	if p.RecordBytes() > 0 || !p.Conditional || p.Count != h.Count {
 		return false
 	}
 	hasOptions := p.Done != nil || p.If != nil || p.Due != 0

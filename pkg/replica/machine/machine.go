@@ -151,10 +151,14 @@ func mix(h, v uint64) uint64 {
 
 // applyBatches carries out the data entry at index.
 func (m *Machine) applyBatches(index uint64, data []byte, result *Result) error {
-	var formatErr error
-	err := entry.Batches(data, func(b *entry.Batch) {
+	var failed error
+	err := entry.BatchesAsStored(data, func(b *entry.Batch) {
 		if err := m.checkBatchFormat(b); err != nil {
-			formatErr = err
+			failed = err
+			return
+		}
+		if err := m.decodeNeeded(b); err != nil {
+			failed = err
 			return
 		}
 		var o Outcome
@@ -174,7 +178,7 @@ func (m *Machine) applyBatches(index uint64, data []byte, result *Result) error 
 	})
 	// No checkpoint has these writes. If they outlived the entry, a restored node would judge conditions differently (I2).
 	m.written = entryKeys{}
-	return cmp.Or(err, formatErr)
+	return cmp.Or(err, failed)
 }
 
 // applyControl carries out a control entry and returns the verdict on it. An announcement changes nothing.

@@ -89,11 +89,17 @@ func (m *Machine) accept(t *Topic, b *entry.Batch, i int, index uint64, result *
 func (m *Machine) acceptAt(t *Topic, p *record.Part, a commitlog.Applied, result *Result) {
 	a.FirstOffset = uint64(m.Next)
 	a.Count = p.Count
-	a.Len = uint32(len(p.Records))
+	stored := p.Records
+	if p.Frames != nil { // p is a piece, so it has one
+		stored = p.Frames[0].Data
+		a.Decoded = p.Frames[0].Size
+	}
+	a.Len = uint32(len(stored))
 	if t != nil {
 		t = m.topics.byID.Edit(t.ID)
 		m.noteKeys(t, p)
 		m.topics.link(t, &a, p.Records)
+		a.Link.CRC = crc32.Checksum(stored, castagnoli)
 	}
 	m.Next += record.Position(p.Count)
 	result.Accepted = append(result.Accepted, a)
@@ -303,10 +309,11 @@ func requestIDIn(t *Topic, group []record.Part, i int) record.Key {
 	return id
 }
 
-// link appends an accepted batch with the given records to t's chain of batches. It sets a.Link and advances t.
+// link appends an accepted batch with the given records to t's chain of batches. It sets a.Link but for its
+// checksum, and advances t. The records are nil if they were not decoded.
 func (s *topics) link(t *Topic, a *commitlog.Applied, records []byte) {
 	defer s.reindex(t, t.FloorKey())
-	a.Link = commitlog.Link{Topic: t.ID, Offset: uint64(t.Next), Bytes: t.Bytes, CRC: crc32.Checksum(records, castagnoli)}
+	a.Link = commitlog.Link{Topic: t.ID, Offset: uint64(t.Next), Bytes: t.Bytes}
 	if t.PositionAfter > s.Split {
 		a.Link.Previous = uint64(t.PositionAfter)
 	}
@@ -319,7 +326,7 @@ func (s *topics) link(t *Topic, a *commitlog.Applied, records []byte) {
 	}
 	t.Next += record.Offset(a.Count)
 	t.PositionAfter = at + record.Position(a.Count)
-	t.Bytes += uint64(len(records))
+	t.Bytes += uint64(a.Size())
 	t.LastWrite = a.Timestamp
 	if record.IsLarge(len(records)) && s.Format >= entry.Format5 {
 		t.LargestPart = max(t.LargestPart, uint32(len(records)))

@@ -183,6 +183,9 @@ func (s *Salvage) append(a *commitlog.Applied, p *record.Part) (*Topic, error) {
 	if record.IsLarge(int(a.Len)) {
 		s.needExtension(entry.LargeExtension, "")
 	}
+	if a.Decoded != 0 {
+		s.needExtension(entry.CompressionExtension, "")
+	}
 	t := s.topicWithID(a.Link.Topic)
 	if a.Link.Offset < uint64(t.Next) {
 		return nil, fmt.Errorf("the offset index has offset %d of topic %q, where %d must come next", a.Link.Offset, t.Name, t.Next)
@@ -195,7 +198,7 @@ func (s *Salvage) append(a *commitlog.Applied, p *record.Part) (*Topic, error) {
 	t = m.topics.byID.Edit(t.ID)
 	m.noteKeys(t, p)
 	m.topics.link(t, new(*a), p.Records)
-	t.Bytes = a.Link.Bytes + uint64(a.Len)
+	t.Bytes = a.Link.Bytes + uint64(a.Size())
 	if record.IsLarge(int(a.Len)) { // p lacks a record that is corrupt in the log, but a pack may still have it
 		t.LargestPart = max(t.LargestPart, a.Len)
 	}

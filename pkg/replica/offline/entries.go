@@ -41,7 +41,7 @@ type Mark struct {
 type Batch struct {
 	entry.Batch
 	Key         record.Key    // the part's request id
-	Records     []byte        // points into the entry's data
+	Records     []byte        // points into the entry's data, unless that has them compressed
 	Verdict     string        // "accepted", "duplicate", …; "unknown" where entries before it are missing
 	FirstOffset record.Offset // in its topic, of an accepted batch or of the one that a duplicate repeats
 

@@ -231,7 +231,7 @@ func (p *logPass) salvageParts(indexed []commitlog.OffsetRecord) (err error) {
 	for i := 0; i < len(indexed) && p.onBatch != nil; i++ {
 		b := catalog.BatchOf(&indexed[i].Applied)
 		b.Records = records[i]
-		if err := p.onBatch(&b, len(b.Records) < int(indexed[i].Len)); err != nil {
+		if err := p.onBatch(&b, len(b.Records) < int(indexed[i].Size())); err != nil {
 			return err
 		}
 	}

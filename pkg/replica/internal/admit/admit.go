@@ -17,6 +17,7 @@ import (
 	"context"
 
 	"github.com/hashicorp/go-hclog"
+	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/logd-io/logd/internal/observe/loglimit"
 	"github.com/logd-io/logd/pkg/record"
@@ -46,6 +47,8 @@ type Config struct {
 	Consumers Consumers
 	Reserve   Reserve
 	Logger    hclog.Logger
+
+	Registerer prometheus.Registerer // nil: no metrics
 }
 
 // Leader is one run of Raft that leads. A batch is checked and queued by the same run.
@@ -80,13 +83,16 @@ type Reserve interface {
 type Submitter struct {
 	cfg Config
 
+	compressor   *compressor
 	keyBrake     keyBrake
 	earlyWriters earlyWriters
 	leftOutLines loglimit.Limiter[struct{}]
 }
 
 // New returns a Submitter. It starts no goroutine.
-func New(cfg Config) *Submitter { return &Submitter{cfg: cfg} }
+func New(cfg Config) *Submitter {
+	return &Submitter{cfg: cfg, compressor: newCompressor(cfg.Registerer, cfg.Logger)}
+}
 
 // Submit runs the passes over a batch, and queues it. It does not wait for the commit. After an error, nothing is queued.
 func (s *Submitter) Submit(b batcher.Batch) (*batcher.PendingBatch, error) {
@@ -104,7 +110,8 @@ func (s *Submitter) Submit(b batcher.Batch) (*batcher.PendingBatch, error) {
 //     records as the client sent them, because it may submit a copy of a group later, through all passes again.
 //  3. The final form. Times and headers come before Spread, which sorts the records by partition; they must not change
 //     after that. Spread takes only the conditions that cover the whole topic, so widenConditions precedes it too.
-//     copyTombstones needs the partitions that Spread has chosen. Only then is the batch's size known.
+//     copyTombstones needs the partitions that Spread has chosen. Only then is the batch's size known. Compress is the
+//     last, since its frames would miss any later change of the records.
 //
 // A pass is a plain call and no entry in a list of functions, through which the batch would move to the heap.
 func (s *Submitter) submit(b batcher.Batch, keyRetries int) (*batcher.PendingBatch, error) {
@@ -146,6 +153,7 @@ func (s *Submitter) submit(b batcher.Batch, keyRetries int) (*batcher.PendingBat
 	if err := s.copyTombstones(&b); err != nil {
 		return nil, err
 	}
+	b.Compress(s.framesOf)
 
 	// Between two measurements of the disk, fast producers could otherwise use up the whole reserve.
 	s.cfg.Reserve.Note(int64(b.RecordBytes() + entry.MarksSize(b.Marks...)))
