@@ -45,8 +45,8 @@ func (r *Replica) UpdateTopic(ctx context.Context, name string, c record.TopicCo
 		if err := CheckGrowth(r.topics, &t.Topic, t.Config.With(c, fields)); err != nil {
 			return err
 		}
-		// Format 3 could not store these fields, so leave them out where there is nothing to clear.
-		const extended = record.SetsAppendOnly | record.SetsPartitions | record.SetsCompactionLag
+		// An older format could not store these fields, so leave them out where there is nothing to clear.
+		const extended = record.SetsAppendOnly | record.SetsPartitions | record.SetsCompactionLag | record.SetsCompression
 		fields &^= extended &^ (t.Config.NonZero() | c.NonZero())
 		if fields == 0 {
 			return nil

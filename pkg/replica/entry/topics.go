@@ -85,7 +85,7 @@ func (c *TopicChange) Check() error {
 	switch err := c.Config.Check(); {
 	case err != nil:
 		return err
-	case c.Op == Update && (c.Fields == 0 && !c.IsKafka || c.Fields > record.AllTopicFields):
+	case c.Op == Update && (c.Fields == 0 && !c.IsKafka || c.Fields > record.KnownTopicFields):
 		return &record.InvalidError{Field: "retain_seconds", Why: "an update of a topic must set it, or another property"}
 	case c.Op == Create && c.ID > math.MaxInt64:
 		return &record.InvalidError{Field: "topic_id", Why: "the id is too large"}

@@ -52,6 +52,7 @@ func (m *Machine) setLimits(format int, limits entry.Limits, result *Result) {
 	}
 	if s.Format < entry.Format5 && format >= entry.Format5 {
 		m.adoptNulls()
+		s.adoptAllCompression()
 	}
 	if format > s.Format {
 		s.Format = format

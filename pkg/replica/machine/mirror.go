@@ -295,11 +295,12 @@ func (m *Machine) inheritConfig(t *Topic, b *entry.Binding) {
 		// A slower mirror's binding must not vouch for records from a time without the property.
 		from = max(from, t.AppendOnlyFrom)
 	}
-	if changed := t.Origin.Config.Diff(b.Config); changed != 0 {
-		t.Origin.Config = b.Config
+	source := m.topics.withKafkaCompression(b.Config, b.KafkaSettings)
+	if changed := t.Origin.Config.Diff(source); changed != 0 {
+		t.Origin.Config = source
 		if !isPartition(t.Name) {
 			// Only ensureBoundRows raises the count, and a slower mirror must not lower it.
-			config := t.Config.With(b.Config, changed&^record.SetsPartitions)
+			config := t.Config.With(source, changed&^record.SetsPartitions)
 			for _, row := range m.topics.rowsOf(t.Name) {
 				m.setConfig(m.topics.byID.Edit(row.ID), config)
 			}
@@ -310,7 +311,7 @@ func (m *Machine) inheritConfig(t *Topic, b *entry.Binding) {
 	if m.topics.Format >= entry.Format5 {
 		follow = kafkaconf.FollowWithAppendTime
 	}
-	if settings := follow(b.KafkaSettings, b.Config, t.Config); settings != t.KafkaSettings {
+	if settings := follow(b.KafkaSettings, source, t.Config); settings != t.KafkaSettings {
 		t.KafkaSettings = settings
 		m.topics.Changes++
 	}

@@ -283,6 +283,7 @@ func (m *Machine) createTopic(c *entry.TopicChange) Verdict {
 	if c.Config.AppendOnly {
 		t.AppendOnlyFrom = max(c.First, c.AppendOnlyFrom)
 	}
+	s.adoptCompression(c.Name)
 	return Accepted
 }
 
@@ -303,6 +304,7 @@ func (m *Machine) updateTopic(c *entry.TopicChange, result *Result) Verdict {
 	}
 	if c.IsKafka {
 		s.byID.Edit(rows[0].ID).KafkaSettings = c.KafkaSettings
+		s.adoptCompression(c.Name)
 	}
 	s.Changes++
 	return Accepted

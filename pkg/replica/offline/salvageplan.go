@@ -111,7 +111,7 @@ func (s *Salvage) suspendRetention(m *machine.Machine) {
 		}
 		all := record.TopicConfig{
 			RetainAge: SuspendedAge, KeepUnfinished: t.Config.KeepUnfinished, TombstoneAge: t.Config.TombstoneAge,
-			Partitions: t.Config.Partitions, CompactionLag: t.Config.CompactionLag,
+			Partitions: t.Config.Partitions, CompactionLag: t.Config.CompactionLag, Compression: t.Config.Compression,
 		}
 		if t.Config.AppendOnly {
 			all.AppendOnly = true
