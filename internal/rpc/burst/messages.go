@@ -147,6 +147,14 @@ func (b *Builder) HasRoomToJoin(size int) bool {
 	return b.count == 0 || b.joined < calls && len(*b.buf)+prefixBytes+size <= min(cap(*b.buf), bytes)
 }
 
+// TakesWhole returns whether the reader may get a compressed frame of size bytes. If not, the caller sends the frame's records
+// instead, which can be split into small messages. A slow reader thus holds no more memory with frames than without.
+func (b *Builder) TakesWhole(size int) bool {
+	return prefixBytes+size <= MaxJoinedBytes || b.allowsLarge()
+}
+
+func (b *Builder) allowsLarge() bool { return b.Pace.IsFast() && b.Account.HasSpare(membudget.Streams) }
+
 func (b *Builder) joinLimits() (calls, bytes int) {
 	if b.isLarge {
 		return MaxLargeJoined, MaxLargeBytes
@@ -157,7 +165,7 @@ func (b *Builder) joinLimits() (calls, bytes int) {
 // Join is like Add, but consecutive calls make one message.
 func (b *Builder) Join(size int, encode func([]byte) []byte) {
 	if b.count == 0 {
-		b.isLarge = b.Pace.IsFast() && b.Account.HasSpare(membudget.Streams)
+		b.isLarge = b.allowsLarge()
 	}
 	if b.joined == 0 {
 		_, bytes := b.joinLimits()
