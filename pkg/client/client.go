@@ -31,6 +31,7 @@ type Client struct {
 
 	dialed     *dialArguments             // a pointer keeps Client comparable
 	lateHeader *atomic.Pointer[time.Time] // when ProduceBatchStream last failed to send its header in time
+	gets       *getJoiner                 // nil: each Get makes its own call
 }
 
 type dialArguments struct {
@@ -67,7 +68,8 @@ func Target(address string) (string, error) {
 
 // Dial returns a client of the proxy or node at address. A nil conf means plaintext, as for a sidecar. An empty conf
 // means TLS with the system's CAs; set its RootCAs to trust others. Pass [WithToken] if the server needs a token.
-// The client connects at its first call. opts are applied after Dial's own options.
+// The client connects at its first call. opts are applied after Dial's own options. With any option but [WithToken],
+// concurrent reads by key share no calls: see [Key.Get].
 func Dial(address string, conf *tls.Config, opts ...grpc.DialOption) (*Client, error) {
 	target, err := Target(address)
 	if err != nil {
@@ -94,6 +96,7 @@ func Dial(address string, conf *tls.Config, opts ...grpc.DialOption) (*Client, e
 	return &Client{
 		conn: conn, log: logv1.NewLogClient(conn), topics: logv1.NewTopicsClient(conn), jobs: logv1.NewJobsClient(conn), keys: logv1.NewKeysClient(conn),
 		dialed: &dialArguments{address, conf, opts}, lateHeader: new(atomic.Pointer[time.Time]),
+		gets: newGetJoiner(logv1.NewKeysClient(conn), opts),
 	}, nil
 }
 
