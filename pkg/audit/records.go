@@ -20,7 +20,7 @@ type Records = iter.Seq2[*logv1.Record, error]
 // To verify them, prefer [VerifyTopic].
 func ReadTopic(ctx context.Context, topic *client.Topic) Records {
 	return func(yield func(*logv1.Record, error) bool) {
-		(&topicReader{topic: topic}).all(ctx)(yield)
+		(&topicReader{topic: topic, keepsRecords: true}).all(ctx)(yield)
 	}
 }
 
@@ -29,6 +29,8 @@ type topicReader struct {
 	topic     *client.Topic
 	described *logv1.Topic // the read ends where this does
 	lowest    uint64       // the topic's lowest offset, as the read has last seen it
+	// keepsRecords means that the caller owns each record. Otherwise a record is valid only until the caller asks for the next.
+	keepsRecords bool
 }
 
 // all describes the topic, and yields its records.
@@ -61,12 +63,16 @@ var errStopped = errors.New("the iteration has stopped")
 func (tr *topicReader) from(ctx context.Context, offset uint64) Records {
 	t := tr.described
 	topic := tr.topic.WithID(cmp.Or(tr.topic.ID(), t.GetId())).WithTimes()
+	read := topic.VisitRange
+	if tr.keepsRecords {
+		read = topic.ConsumeRange
+	}
 	return func(yield func(*logv1.Record, error) bool) {
 		tr.lowest = t.GetLowest()
 		next := max(offset, tr.lowest)
 		for {
 			first := next
-			err := topic.ConsumeRange(ctx, first, t.GetNext(), func(r *logv1.Record) error {
+			err := read(ctx, first, t.GetNext(), func(r *logv1.Record) error {
 				if r.GetAppendTime() == 0 && !isPlaceholder(r) {
 					return fmt.Errorf("the server has sent offset %d without its append time; upgrade the nodes, then the proxies", r.GetOffset())
 				}

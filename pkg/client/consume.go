@@ -2,14 +2,11 @@ package client
 
 import (
 	"context"
-	"errors"
-	"io"
 	"math"
 	"strings"
 
 	"google.golang.org/grpc/status"
 
-	"github.com/logd-io/logd/internal/rpc/batched"
 	"github.com/logd-io/logd/internal/scan"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/record"
@@ -31,6 +28,17 @@ func (t *Topic) Consume(ctx context.Context, from uint64, fn func(*logv1.Record)
 	return t.ConsumeRange(ctx, from, noEnd, fn)
 }
 
+// Visit is like [Topic.Consume], but only lends each record to fn: the record, its value and its key are overwritten after fn
+// returns. That makes it faster for a program that parses or counts records. To keep a record, use proto.Clone.
+func (t *Topic) Visit(ctx context.Context, from uint64, fn func(*logv1.Record) error) error {
+	return t.VisitRange(ctx, from, noEnd, fn)
+}
+
+// VisitRange is Visit for the offsets [from, to). It returns after the last of them.
+func (t *Topic) VisitRange(ctx context.Context, from, to uint64, fn func(*logv1.Record) error) error {
+	return t.consume(ctx, &reading{next: from, end: to, lends: true}, func(string) {}, fn)
+}
+
 // noEnd is the end of a range that has none.
 const noEnd = math.MaxUint64
 
@@ -40,6 +48,7 @@ type reading struct {
 	clean     *uint64 // the lowest clean offset so far; nil before the first response
 	// isOfFirstPartition means that next is known to count in partition 0, as all offsets do until a topic grows.
 	isOfFirstPartition bool
+	lends              bool // a record is valid only until the callback returns
 }
 
 // canCoverAllPartitions reports whether the read may go on in a topic with several partitions. An offset of unknown origin may
@@ -99,18 +108,18 @@ func contextStatus(ctx context.Context) error {
 	return nil
 }
 
-// consume reads one stream. It calls onHeader before the first call of fn. onHeader gets the client's position from the
-// server's header, or "" if the header has none.
+// consume reads until a stream breaks. It calls onHeader before the first call of fn. onHeader gets the client's position from
+// the server's header, or "" if the header has none.
 func (t *Topic) consume(ctx context.Context, r *reading, onHeader func(position string), fn func(*logv1.Record) error) error {
 	if r.isFinished() {
 		return nil
 	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel() // ends the stream on every return
-	stream, err := t.consumeStream(ctx, r.next, r.clean)
-	if err != nil {
-		return err
-	}
+	request := func() *logv1.TopicConsumeRequest { return t.requestFrom(r.next, r.clean) }
+	return t.readStream(ctx, request, r.lends, func(stream recordStream) error { return r.read(ctx, stream, onHeader, fn) })
+}
+
+// read is consume for an open stream.
+func (r *reading) read(ctx context.Context, stream recordStream, onHeader func(position string), fn func(*logv1.Record) error) error {
 	if header, err := stream.Header(); err == nil { // otherwise the first Recv returns the error
 		onHeader(strings.Join(header.Get(record.MetadataPosition), ""))
 	}
@@ -118,11 +127,8 @@ func (t *Topic) consume(ctx context.Context, r *reading, onHeader func(position 
 		if err := contextStatus(ctx); err != nil {
 			return err
 		}
-		res, err := stream.Recv()
-		if errors.Is(err, io.EOF) {
-			return io.ErrUnexpectedEOF // a consume stream never ends normally
-		}
-		if err != nil {
+		res := new(logv1.ConsumeResponse)
+		if err := stream.receive(res); err != nil {
 			return err
 		}
 		if err := r.deliver(ctx, res, fn); err != nil {
@@ -130,23 +136,6 @@ func (t *Topic) consume(ctx context.Context, r *reading, onHeader func(position 
 		}
 	}
 	return nil
-}
-
-func (t *Topic) consumeStream(ctx context.Context, from uint64, clean *uint64) (logv1.Log_ConsumeStreamClient, error) {
-	return t.openStream(ctx, &logv1.TopicConsumeRequest{TopicId: t.id, Offset: from, CleanOffset: clean, WithHoles: true, WithBatches: true})
-}
-
-// openStream completes a request without a cursor, and sends it to the topic's service.
-func (t *Topic) openStream(ctx context.Context, req *logv1.TopicConsumeRequest) (logv1.Log_ConsumeStreamClient, error) {
-	if !t.named {
-		return t.client.log.ConsumeStream(ctx, &logv1.ConsumeRequest{
-			Offset: req.GetOffset(), CleanOffset: req.CleanOffset, WithHoles: req.GetWithHoles(), WithTimes: t.withTimes,
-			WithBatches: req.GetWithBatches(), AllPartitions: req.GetAllPartitions(),
-		}, batched.Codec())
-	}
-	req.Topic = t.name
-	req.WithTimes = t.withTimes
-	return t.client.topics.ConsumeStream(ctx, req, batched.Codec())
 }
 
 // ConsumeRange is Consume for the offsets [from, to). It returns after the last of them.

@@ -218,7 +218,7 @@ func (c *Cursor) stream(ctx context.Context, done string, opt FollowOptions, fn 
 	defer cancel()
 	stream, err := c.client.topics.ConsumeStream(ctx, &logv1.TopicConsumeRequest{
 		Topic: c.topic, Cursor: c.name, Done: done, Exclusive: opt.Exclusive, TakeOver: opt.TakeOver, TakeOverAfterMs: millis(opt.TakeOverAfter),
-		WithHoles: true, WithTimes: c.withTimes, WithBatches: true,
+		WithHoles: true, WithTimes: c.withTimes, WithBatches: true, WithLargeBatches: true,
 	}, batched.Codec())
 	deliver := func(res *logv1.ConsumeResponse) error {
 		if err := ctx.Err(); err != nil {

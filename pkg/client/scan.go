@@ -3,13 +3,11 @@ package client
 import (
 	"context"
 	"errors"
-	"io"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/emptypb"
 
-	"github.com/logd-io/logd/internal/rpc/batched"
 	"github.com/logd-io/logd/internal/scan"
 	"github.com/logd-io/logd/internal/syntax"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -170,32 +168,11 @@ func (s scanSource) ReadKey(ctx context.Context, req *logv1.ReadKeyRangeRequest)
 }
 
 func (s scanSource) Stream(ctx context.Context, span scan.Span, each func([]byte) error) error {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel() // ends the stream on every return
-	stream, err := s.topic.WithID(span.TopicID).consumeStream(ctx, span.First, span.Clean)
-	if err != nil {
-		return err
-	}
-	return eachEncoded(ctx, stream, each)
-}
-
-// eachEncoded passes a stream's responses to each, with one record in each.
-func eachEncoded(ctx context.Context, stream logv1.Log_ConsumeStreamClient, each func([]byte) error) error {
-	var encoded emptypb.Empty // it has no fields, so it keeps the whole response as unknown bytes
-	deliver := func(response []byte) error {
-		if err := contextStatus(ctx); err != nil {
-			return err
-		}
+	topic := s.topic.WithID(span.TopicID)
+	span.Next = noEnd // each ends the stream
+	request := func() *logv1.TopicConsumeRequest { return topic.requestFrom(span.First, span.Clean) }
+	return topic.readEncoded(ctx, request, func(response []byte) error {
+		span = span.After(response)
 		return each(response)
-	}
-	for {
-		if err := stream.RecvMsg(&encoded); errors.Is(err, io.EOF) {
-			return io.ErrUnexpectedEOF // each stops a stream before its normal end
-		} else if err != nil {
-			return err
-		}
-		if err := batched.EachEncoded(encoded.ProtoReflect().GetUnknown(), deliver); err != nil {
-			return err
-		}
-	}
+	})
 }

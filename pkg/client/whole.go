@@ -35,16 +35,18 @@ func (t *Topic) FollowPartitions(ctx context.Context, from Bound, fn func(partit
 
 // whole returns a reader of all partitions. With batches it is faster, but has no bookmark for each record.
 func (t *Topic) whole(q scan.Query, withBatches bool) *scan.Whole {
-	return &scan.Whole{Topic: t.name, Query: q, Source: func(ctx context.Context, req *logv1.TopicConsumeRequest, each func([]byte) error) error {
-		ctx, cancel := context.WithCancel(ctx)
-		defer cancel() // ends the stream on every return
-		req.WithBatches = withBatches
-		stream, err := t.openStream(ctx, req)
-		if err != nil {
-			return err
+	whole := &scan.Whole{Topic: t.name, Query: q}
+	whole.Source = func(ctx context.Context, first *logv1.TopicConsumeRequest, each func([]byte) error) error {
+		request := func() *logv1.TopicConsumeRequest {
+			req := proto.CloneOf(first)
+			req.WithBatches = withBatches
+			req.TopicId = whole.Query.TopicID
+			req.AllPartitions.Bookmark = whole.Bookmark // it replaces the start of the range
+			return req
 		}
-		return eachEncoded(ctx, stream, each)
-	}}
+		return t.readEncoded(ctx, request, each)
+	}
+	return whole
 }
 
 // followWhole calls fn with each record of all partitions, and resumes as Follow does. It resumes only between two responses,

@@ -18,6 +18,7 @@ const (
 	tagRecord     = 2<<3 | bytesType
 	tagRecords    = 9<<3 | bytesType
 	tagDoneTokens = 10<<3 | bytesType
+	tagCompressed = 16<<3 | bytesType
 
 	tagValue      = 1<<3 | bytesType
 	tagOffset     = 2 << 3
@@ -36,7 +37,7 @@ const (
 )
 
 // maxGuess is the most records for which a response gets capacity in advance.
-const maxGuess = 512
+const maxGuess = 4096
 
 // decodeResponse is proto.Unmarshal. It decodes the usual fields of records itself, and leaves all else to protobuf.
 func decodeResponse(b []byte, res *logv1.ConsumeResponse) error {

@@ -1,5 +1,6 @@
 // Package batched is the client's side of a consume stream that has with_batches. A server that does not know that field
-// sends one record in each response, and callers see no difference.
+// sends one record in each response, and callers see no difference. Nor do they see whether records have travelled in
+// compressed frames. The proxy reads and passes on such frames with this package too.
 package batched
 
 import (
@@ -66,6 +67,13 @@ type field struct {
 	tag     uint64
 	whole   []byte
 	content []byte // only if it has a length
+}
+
+// number returns the value of a field whose wire type is 0.
+func (f field) number() uint64 {
+	_, tagSize := protowire.ConsumeVarint(f.whole)
+	n, _ := protowire.ConsumeVarint(f.whole[tagSize:])
+	return n
 }
 
 // fieldsOf yields the fields of a message. A malformed rest comes as one field with the tag 0.
