@@ -8,6 +8,9 @@ import (
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"github.com/logd-io/logd/internal/limits/membudget"
+	"github.com/logd-io/logd/internal/rpc/batched"
+	"github.com/logd-io/logd/internal/rpc/buffers"
 	"github.com/logd-io/logd/internal/rpc/burst"
 	"github.com/logd-io/logd/pkg/record"
 )
@@ -27,6 +30,7 @@ type chunk struct {
 	state       record.CleanState // of the node's read
 	fetched     time.Time
 	msgs        burst.Messages // one for each record; one for all in a hub with batches
+	isFrame     bool           // that one has the records as a compressed frame
 	servedBy    string         // the node that the records came from
 	size        int64          // in bytes, with the overhead
 
@@ -57,15 +61,29 @@ func (c *chunk) from(cursor record.Offset) burst.Messages {
 }
 
 // batchFrom is from for the records of a hub with batches. It returns their one response.
-func (c *chunk) batchFrom(cursor record.Offset) mem.Buffer {
+func (c *chunk) batchFrom(cursor record.Offset, account *membudget.Account) mem.Buffer {
 	whole := c.msgs.First()
 	defer whole.Free()
+	if c.isFrame && cursor > c.first {
+		return skipInFrame(whole.ReadOnlyData(), uint32(cursor-c.first), account)
+	}
 	start := 0
 	for range cursor - c.first {
 		_, _, size := protowire.ConsumeField(whole.ReadOnlyData()[start:])
 		start += size
 	}
 	return whole.Slice(start, whole.Len())
+}
+
+// skipInFrame returns a copy of a response with one frame, whose client skips so many more records. The account pays for it.
+func skipInFrame(response []byte, more uint32, account *membudget.Account) mem.Buffer {
+	buf := buffers.Pool.Get(len(response) + batched.MaxFrameOverhead)
+	*buf = (*buf)[:0]
+	for frame := range batched.Frames(response) {
+		h, _ := batched.HeaderOf(frame) // the fetch has checked it
+		*buf = batched.AppendFrame(*buf, frame, h.Skip+more)
+	}
+	return account.Share(buf)
 }
 
 func (c *chunk) retain() { c.refs.Add(1) }
@@ -126,6 +144,17 @@ func (cb *chunkBuilder) addHole(b record.Batch) {
 	cb.msgs.Add(record.MaxOffsetField, func(to []byte) []byte { return record.AppendHoleResponse(to, b.Next()) })
 	cb.open.next = b.Next()
 	cb.open.endPosition = b.PositionAfter()
+}
+
+// addFrame makes the chunk, which is empty, the rest of the batch b, whose records are in f.
+func (cb *chunkBuilder) addFrame(b record.Batch, f fetchedFrame) {
+	c := cb.open
+	skip := uint32(c.first - b.First)
+	cb.msgs.Add(len(f.encoded)+batched.MaxFrameOverhead, func(to []byte) []byte { return batched.AppendFrame(to, f.encoded, skip) })
+	c.isFrame = true
+	c.next = b.Next()
+	c.endPosition = f.endPosition
+	c.batches = []batchEnd{{c.next, b.Timestamp}} // only done tokens need exact times, and cursors get no frames
 }
 
 // take ends the chunk. The caller releases it.

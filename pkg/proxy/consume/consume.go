@@ -31,6 +31,8 @@ type request interface {
 	GetWithHoles() bool
 	GetWithTimes() bool
 	GetWithBatches() bool
+	GetWithLargeBatches() bool
+	GetWithCompressed() bool
 	GetAllPartitions() *logv1.TopicRange
 }
 

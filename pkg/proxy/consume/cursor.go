@@ -100,7 +100,7 @@ func (t *tail) takeDoneTokens(c *chunk) mem.Buffer {
 		t.skipped = 0
 	}
 	*buf = fields
-	return t.hub.fan.svc.relay.Account(t.hub.key.principal).Share(buf)
+	return t.hub.account.Share(buf)
 }
 
 // markOf returns the mark that commits an offset of c.

@@ -66,9 +66,13 @@ func (h *hub) startFeed(t *tail) (*feed, error) {
 	}
 	ctx, cancel := context.WithCancel(relay.ForPrincipal(context.Background(), h.key.principal))
 	g := &feed{hub: h, account: account, minPosition: t.minPosition(), cancel: cancel, wake: make(chan struct{}, 1), next: t.cursor}
-	// The cursor belongs to the tail's goroutine, so the fetch gets a copy.
+	// The cursor and the pace belong to the tail's goroutine, so the fetch gets copies.
 	offset := t.cursor
-	if !h.fan.svc.relay.Go(func() { defer memory.Release(); g.run(ctx, offset) }) {
+	var pace *burst.Pace
+	if h.key.isFast {
+		pace = new(*t.pace)
+	}
+	if !h.fan.svc.relay.Go(func() { defer memory.Release(); g.run(ctx, offset, pace) }) {
 		memory.Release()
 		cancel()
 		return nil, apierr.Draining{}
@@ -78,12 +82,13 @@ func (h *hub) startFeed(t *tail) (*feed, error) {
 }
 
 // run fetches records, starting at the given offset, and ends the feed when fetching ends.
-func (g *feed) run(ctx context.Context, offset record.Offset) {
+func (g *feed) run(ctx context.Context, offset record.Offset, pace *burst.Pace) {
 	defer g.cancel()
-	p := &fetch{feed: g, nextOffset: offset, lastMinPosition: g.minPosition}
+	key := g.hub.key
+	p := &fetch{feed: g, nextOffset: offset, lastMinPosition: g.minPosition, asksForFrames: key.withCompressed}
 	p.memory = g.account.Reserve(membudget.Streams)
 	defer p.memory.Release()
-	p.chunks = chunkBuilder{withTimes: g.hub.key.withTimes, withBatches: g.hub.key.withBatches, msgs: burst.Builder{Account: g.account}}
+	p.chunks = chunkBuilder{withTimes: key.withTimes, withBatches: key.withBatches, msgs: burst.Builder{Account: g.account, Pace: pace}}
 	err := p.run(ctx)
 	g.end(err, p.lastMinPosition)
 }

@@ -16,6 +16,9 @@ import (
 
 var fetchDesc = grpc.StreamDesc{StreamName: "FetchStream", ServerStreams: true}
 
+// fastFetchFactor multiplies Config.FetchBytes for fast readers. The reservation of a fetch covers that.
+const fastFetchFactor = 2
+
 // Reasons for a fetch to leave a node that has not returned an error.
 var (
 	errStalled = errors.New("no data and no heartbeat")
@@ -31,6 +34,7 @@ type fetch struct {
 	servedBy        string          // the node that is fetched from
 	home            homeNode
 	chunks          chunkBuilder // its open chunk ends at nextOffset
+	asksForFrames   bool         // its requests have with_compressed
 
 	fetchMemory             // memory.go has the rules
 	hasAlarm    atomic.Bool // a timer will wake awaitReaders
@@ -76,6 +80,10 @@ func (p *fetch) run(ctx context.Context) error {
 			svc.metrics.badResumes.Inc()
 			log.Error("consume streams end: the node did not continue at the cursor", "topic", name, "node", up.ID(), "offset", p.nextOffset, "err", err)
 			return resumeErr
+		case errors.Is(err, errBadFrame):
+			log.Warn("consume streams go on without compression", "topic", name, "node", up.ID(), "offset", p.nextOffset, "err", err)
+			p.asksForFrames = false
+			continue
 		case errors.Is(err, errStalled):
 			svc.metrics.stalls.Inc()
 		case errors.Is(err, errRebalance):
@@ -96,11 +104,16 @@ func (p *fetch) fetchFrom(ctx context.Context, r *reader, up route.Upstream) (er
 	defer func() { end(err) }()
 	p.servedBy = up.ID()
 	req := r.topic.request(p.nextOffset, p.lastMinPosition, waitForPosition)
+	req.MaxBytes = uint32(r.svc.cfg.FetchBytes)
+	if p.hub.key.isFast {
+		req.MaxBytes *= fastFetchFactor
+	}
+	req.WithCompressed = p.asksForFrames
 	first := true
 	return r.follow(ctx, up, &p.home, req, p.sizeLimit(), func(ctx context.Context, m *relay.ReceivedMessage) error {
 		before := p.nextOffset
 		state := record.CleanStateOf(m.Bytes())
-		err := record.EachBatch(m.Bytes(), func(b record.Batch) error {
+		err := eachFetched(m.Bytes(), func(b record.Batch, frame fetchedFrame) error {
 			// This node lacks a compaction that the hub's cursors rely on (see hubKey.minClean).
 			if max(p.nextOffset, state.Clean) < p.hub.key.minClean {
 				return apierr.Behind{}
@@ -108,9 +121,16 @@ func (p *fetch) fetchFrom(ctx context.Context, r *reader, up route.Upstream) (er
 			if first {
 				up.Answered() // heartbeats alone do not count as a response
 			}
-			err := p.addBatch(ctx, b, state, first)
+			// The first batch of a stream may begin before the cursor, since nodes send whole batches. Every other batch begins
+			// exactly there.
+			if !b.Has(p.nextOffset) || !first && b.First != p.nextOffset {
+				return fmt.Errorf("%w: got a batch [%d, %d)", p.resumeFailed(), b.First, b.Next())
+			}
 			first = false
-			return err
+			if frame.encoded != nil {
+				return p.addFrame(ctx, b, frame, state)
+			}
+			return p.addBatch(ctx, b, state)
 		})
 		p.publishChunk() // no record waits for the next message
 		if err != nil {
@@ -128,12 +148,10 @@ func (p *fetch) fetchFrom(ctx context.Context, r *reader, up route.Upstream) (er
 	})
 }
 
-// addBatch puts the records of b into chunks, and publishes the full ones. b must continue at the cursor. The first batch of a
-// stream may begin before the cursor, since nodes send whole batches. Every other batch begins exactly there.
-func (p *fetch) addBatch(ctx context.Context, b record.Batch, state record.CleanState, first bool) error {
-	if !b.Has(p.nextOffset) || !first && b.First != p.nextOffset {
-		return fmt.Errorf("%w: got a batch [%d, %d)", apierr.ResumeFailed{Offset: uint64(p.nextOffset)}, b.First, b.Next())
-	}
+func (p *fetch) resumeFailed() error { return apierr.ResumeFailed{Offset: uint64(p.nextOffset)} }
+
+// addBatch puts the records of b from the cursor on into chunks, and publishes the full ones. b has the record at the cursor.
+func (p *fetch) addBatch(ctx context.Context, b record.Batch, state record.CleanState) error {
 	if b.IsHole() && state.HasKeys { // in any other topic it is malformed
 		return p.publishHole(ctx, b, state)
 	}
@@ -142,7 +160,7 @@ func (p *fetch) addBatch(ctx context.Context, b record.Batch, state record.Clean
 		var err error
 		_, rest, err = record.Cut(rest)
 		if err != nil {
-			return fmt.Errorf("%w: %w", apierr.ResumeFailed{Offset: uint64(p.nextOffset)}, record.ErrMalformedFetch)
+			return fmt.Errorf("%w: %w", p.resumeFailed(), record.ErrMalformedFetch)
 		}
 	}
 	for p.nextOffset < b.Next() {
@@ -154,7 +172,7 @@ func (p *fetch) addBatch(ctx context.Context, b record.Batch, state record.Clean
 		if err != nil {
 			p.nextOffset = p.chunks.open.first
 			p.chunks.take().release()
-			return fmt.Errorf("%w: %w", apierr.ResumeFailed{Offset: uint64(p.nextOffset)}, err)
+			return fmt.Errorf("%w: %w", p.resumeFailed(), err)
 		}
 		p.nextOffset = p.chunks.open.next
 		if p.nextOffset < b.Next() {
@@ -162,7 +180,7 @@ func (p *fetch) addBatch(ctx context.Context, b record.Batch, state record.Clean
 		}
 	}
 	if len(rest) != 0 {
-		return fmt.Errorf("%w: %d bytes follow the last record", apierr.ResumeFailed{Offset: uint64(p.nextOffset)}, len(rest))
+		return fmt.Errorf("%w: %d bytes follow the last record", p.resumeFailed(), len(rest))
 	}
 	return nil
 }

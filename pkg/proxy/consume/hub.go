@@ -7,6 +7,7 @@ import (
 
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/logd-io/logd/internal/limits/membudget"
 	"github.com/logd-io/logd/pkg/record"
 )
 
@@ -19,7 +20,9 @@ type hubKey struct {
 	// from before that compaction would leave its reader unprotected (K2).
 	minClean record.Offset
 	// The streams of a hub share encoded responses.
-	withTimes, withBatches bool
+	withTimes, withBatches, withCompressed bool
+	// isFast is for tails that take large responses and keep up. Slower ones must not share their large chunks.
+	isFast bool
 }
 
 // fanout lets consume streams at the same offset share one fetch. It has a hub for each key that has streams.
@@ -39,7 +42,7 @@ func (o *fanout) enter(key hubKey) *hub {
 	defer o.mu.Unlock()
 	h := o.hubs[key]
 	if h == nil {
-		h = &hub{fan: o, key: key, lookupLock: make(chan struct{}, 1)}
+		h = &hub{fan: o, key: key, account: o.svc.relay.Account(key.principal), lookupLock: make(chan struct{}, 1)}
 		o.hubs[key] = h
 	}
 	h.tails++
@@ -85,8 +88,9 @@ func (o *fanout) stats() (s fanoutStats) {
 type hub struct {
 	fan        *fanout
 	key        hubKey
-	tails      int           // guarded by fan.mu
-	lookupLock chan struct{} // full while a tail asks for the id of the topic
+	account    *membudget.Account // of the key's principal
+	tails      int                // guarded by fan.mu
+	lookupLock chan struct{}      // full while a tail asks for the id of the topic
 
 	mu    sync.Mutex
 	feeds []*feed // the feeds that have readers and have not ended; guarded by mu

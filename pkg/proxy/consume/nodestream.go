@@ -13,7 +13,7 @@ import (
 )
 
 // follow passes each message of one node's stream to the callback, which may free it. It returns the reason once the
-// callback or the stream fails, or the stream should move to another node. It sets the request's size and heartbeat.
+// callback or the stream fails, or the stream should move to another node. It sets the request's heartbeat.
 func (r *reader) follow(ctx context.Context, up route.Upstream, home *homeNode, req *nodev1.FetchRequest, limit grpc.CallOption,
 	each func(context.Context, *relay.ReceivedMessage) error,
 ) error {
@@ -44,7 +44,6 @@ func (r *reader) follow(ctx context.Context, up route.Upstream, home *homeNode, 
 	if err != nil {
 		return causeOf(err)
 	}
-	req.MaxBytes = uint32(svc.cfg.FetchBytes)
 	req.HeartbeatMs = uint32(interval.Milliseconds())
 	// The first receive returns the reason of a failed send.
 	if err := cs.SendMsg(req); err == nil {

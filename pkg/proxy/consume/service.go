@@ -22,7 +22,7 @@ type Config struct {
 
 	AttemptTimeout time.Duration // one try of a unary read; 1 s
 	StallTimeout   time.Duration // a fetch moves to another node if its node is silent for this long, or longer with a slow heartbeat; 1 s
-	FetchBytes     int           // soft bound of one fetched message; 256 KiB
+	FetchBytes     int           // soft bound of one fetched message; 256 KiB, and twice that for fast readers
 	ShareBytes     int64         // fetched records kept for streams that share a fetch; 64 MiB (plus 64 KiB per fetch)
 }
 

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/logd-io/logd/internal/net/netlimit"
+	"github.com/logd-io/logd/internal/rpc/batched"
 	"github.com/logd-io/logd/internal/rpc/burst"
 	"github.com/logd-io/logd/internal/rpc/recorderr"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -35,7 +36,8 @@ type tail struct {
 	seenPosition  record.Position // the position after the last record that was delivered
 	needsOwnFeed  bool            // the tail must not join an existing feed; cleared when a record is delivered
 	clean         record.CleanOffset
-	withHoles     bool // the client wants to hear of holes
+	withHoles     bool        // the client wants to hear of holes
+	pace          *burst.Pace // nil unless the client takes large responses
 
 	ownership *ownership // nil unless the client names a cursor
 	skipped   uint64     // with a named cursor: the unread records that retention dropped just before the next record
@@ -88,6 +90,11 @@ func (svc *Service) stream(source topic, req request, clean record.CleanOffset, 
 	t.clean = clean
 	t.withHoles = req.GetWithHoles()
 	key := hubKey{principal: principal, routing: routingKey(ctx), topic: source, withTimes: req.GetWithTimes(), withBatches: req.GetWithBatches()}
+	// A cursor gets no frames, since its tokens for a frame of small records would be many times larger than the frame.
+	key.withCompressed = key.withBatches && req.GetWithCompressed() && own == nil
+	if key.withBatches && req.GetWithLargeBatches() {
+		t.pace = new(burst.Pace)
+	}
 	err = t.serve(ctx, svc, key, req)
 	hasReachedSent := ok && t.started && t.seenPosition >= sent
 	if named && hasReachedSent {
@@ -115,7 +122,7 @@ func (t *tail) serve(ctx context.Context, svc *Service, key hubKey, req request)
 		return err
 	}
 	if t.hub != nil {
-		key = t.hub.key // it has the topic's id
+		key.topic = t.hub.key.topic // it has the topic's id
 	}
 	return t.relayWhole(ctx, svc, key, nil)
 }
@@ -135,11 +142,15 @@ func (t *tail) run(ctx context.Context, cancel context.CancelCauseFunc, svc *Ser
 		}
 	}
 	t.hub = svc.fanout.enter(key)
-	defer svc.fanout.leave(t.hub)
-	defer t.hub.detach(t)
+	defer t.leaveHub()
 	for {
 		if _, err := svc.relay.Rates.WaitRead(ctx, key.principal, 0); err != nil {
 			return t.clientError(ctx, err)
+		}
+		if t.pace.IsFast() != key.isFast {
+			key.isFast = !key.isFast
+			t.leaveHub()
+			t.hub = svc.fanout.enter(key)
 		}
 		c, err := t.hub.next(ctx, t)
 		if err != nil {
@@ -172,6 +183,12 @@ func (t *tail) run(ctx context.Context, cancel context.CancelCauseFunc, svc *Ser
 	}
 }
 
+// leaveHub takes t off its feed and its hub.
+func (t *tail) leaveHub() {
+	t.hub.detach(t)
+	t.hub.fan.leave(t.hub)
+}
+
 // noteSource notes the node and the end position of the records that the client gets next.
 func (t *tail) noteSource(node string, end record.Position) {
 	if node != t.servedBy {
@@ -191,9 +208,18 @@ func (t *tail) charge(bytes int) {
 
 // deliverBatch sends the records of c from the cursor on in one response, and releases c.
 func (t *tail) deliverBatch(ctx context.Context, c *chunk) error {
-	response := c.batchFrom(t.cursor)
+	response := c.batchFrom(t.cursor, t.hub.account)
 	c.release()
-	t.charge(response.Len())
+	plainSize := response.Len()
+	if c.isFrame {
+		plainSize = batched.PlainBytes(response.ReadOnlyData())
+	}
+	t.charge(plainSize)
+	if t.hub.key.isFast {
+		t.pace.Note(plainSize) // or a steady reader would seem slower as soon as it gets frames, and move back and forth
+	} else {
+		t.pace.Note(response.Len()) // a client's window holds many times its size in records, without anyone reading them
+	}
 	var ownFields mem.Buffer
 	switch {
 	case t.ownership != nil:

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/logd-io/logd/internal/limits/membudget"
+	"github.com/logd-io/logd/internal/rpc/batched"
 	"github.com/logd-io/logd/internal/rpc/burst"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
@@ -42,12 +43,10 @@ func (t *tail) relayRange(ctx context.Context, svc *Service, key hubKey, all *lo
 // relayWhole delivers the records of all partitions: those of a range, or for a naive client those that follow the tail's
 // offset in partition 0. The nodes order and encode them. Such streams share no feed, since each has a place in every partition.
 func (t *tail) relayWhole(ctx context.Context, svc *Service, key hubKey, all *logv1.TopicRange) error {
-	request, err := proto.Marshal(&logv1.TopicConsumeRequest{
+	request := &logv1.TopicConsumeRequest{
 		Topic: key.topic.String(), Offset: uint64(t.cursor), CleanOffset: t.clean.Lowest(),
-		WithTimes: key.withTimes, WithBatches: key.withBatches, AllPartitions: all,
-	})
-	if err != nil {
-		return err
+		WithTimes: key.withTimes, WithBatches: key.withBatches, WithLargeBatches: t.pace != nil, WithCompressed: key.withCompressed,
+		AllPartitions: all,
 	}
 	defer svc.fanout.leave(svc.fanout.enter(key)) // for the count of tails
 	account := svc.relay.Account(key.principal)
@@ -80,11 +79,23 @@ func (t *tail) relayWhole(ctx context.Context, svc *Service, key hubKey, all *lo
 		case !ok:
 			return t.session.Explain(f.err)
 		}
-		svc.relay.Rates.ChargeStreamed(key.principal, part.msgs.Bytes())
+		svc.relay.Rates.ChargeStreamed(key.principal, plainBytes(part.msgs, key.withCompressed))
 		if err := t.deliverPart(ctx, part); err != nil || part.isEnd {
 			return err
 		}
 	}
+}
+
+// plainBytes returns the size of responses as rate limits count it, which is before compression.
+func plainBytes(msgs burst.Messages, mayHaveFrames bool) (size int) {
+	if !mayHaveFrames {
+		return msgs.Bytes()
+	}
+	for response := range msgs.All() {
+		size += batched.PlainBytes(response.ReadOnlyData())
+		response.Free()
+	}
+	return size
 }
 
 // deliverPart sends the responses of a part, and frees it.
@@ -109,7 +120,7 @@ type wholeFetch struct {
 	*reader
 	fetchMemory
 	account *membudget.Account
-	request []byte // the client's, encoded
+	request *logv1.TopicConsumeRequest // the client's
 	home    homeNode
 
 	// Both cover exactly the parts that the tail has got or gets next, so another node repeats and skips nothing.
@@ -192,9 +203,18 @@ func (f *wholeFetch) goOnAfter(ctx context.Context, up route.Upstream, isLeader 
 // fetchFrom fetches from one node until the stream fails, ends or should move, and returns the reason.
 func (f *wholeFetch) fetchFrom(ctx context.Context, up route.Upstream) error {
 	req := f.topic.request(0, f.minPosition, waitForPosition)
-	req.WholeRequest = f.request
+	req.MaxBytes = uint32(f.svc.cfg.FetchBytes)
 	req.Bookmark = f.bookmark
-	return f.follow(ctx, up, &f.home, req, f.sizeLimit(), func(ctx context.Context, m *relay.ReceivedMessage) error {
+	limit := f.sizeLimit()
+	// The node chooses the size of responses, and does not know whether the proxy has memory for large ones.
+	asked := proto.CloneOf(f.request)
+	asked.WithLargeBatches = asked.WithLargeBatches && f.account.HasSpare(membudget.Streams)
+	var err error
+	req.WholeRequest, err = proto.Marshal(asked)
+	if err != nil {
+		return err
+	}
+	return f.follow(ctx, up, &f.home, req, limit, func(ctx context.Context, m *relay.ReceivedMessage) error {
 		resp, msgs, err := decodeWhole(f.account, m.Bytes())
 		m.Free()
 		if err != nil {
@@ -206,6 +226,7 @@ func (f *wholeFetch) fetchFrom(ctx context.Context, up route.Upstream) error {
 		if msgs.Count() == 0 {
 			return f.checkTurn(f.account, true)
 		}
+		isLarge := msgs.Bytes() > burst.MaxJoinedBytes
 		up.Answered()
 		f.noteProgress()
 		f.minPosition = max(f.minPosition, record.Position(resp.GetVisible()))
@@ -214,6 +235,9 @@ func (f *wholeFetch) fetchFrom(ctx context.Context, up route.Upstream) error {
 		}
 		if resp.GetIsEnd() {
 			return errRangeComplete
+		}
+		if isLarge && asked.WithLargeBatches && !f.account.HasSpare(membudget.Streams) {
+			return errNeedsTurn // the next stream asks for small responses
 		}
 		return f.checkTurn(f.account, false)
 	})
