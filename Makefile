@@ -69,7 +69,7 @@ BEFORE_PACKS  := v0.2.0
 .DELETE_ON_ERROR:
 .PHONY: help build images deb dev demo soak soak-storage check test test-heavy test-race test-e2e test-e2e-race test-long test-system test-packages \
 	test-bucket test-kubernetes test-browser test-deploy old upgrade upgrade-older sim deletions salvage crash chaos planted mirror-kills fuzz bench-driver bench bench-commit bench-topics bench-packs bench-keys bench-mirror \
-	bench-bucket bench-proxy bench-cluster bench-kafka bench-log bench-go lint lint-shell lint-scripts modules promises release-baseline fmt gen gen-proto gen-check sbom licenses \
+	bench-bucket bench-proxy bench-cluster bench-kafka bench-speed bench-log bench-go lint lint-shell lint-scripts modules promises release-baseline fmt gen gen-proto gen-check sbom licenses \
 	reproducible supply-check ci release-check clean test-race-short promises-go promises-proto proto-check precompile \
 	test-kafka test-kafka-quick test-kafka-differential test-kafka-franz test-kafka-move test-kafka-memory
 
@@ -326,6 +326,12 @@ BENCH_HAS_KAFKA = $(if $(findstring -targets,$(BENCH_FLAGS)),$(findstring kafka,
 bench-kafka: $(if $(BENCH_HAS_KAFKA),$(KAFKA_TOOLS)/broker/jars)
 bench-kafka: build bench-driver ## measure logd and its Kafka listener beside Apache Kafka; needs a JDK and Maven (BENCH_FLAGS)
 	$(TOOLS)/bench kafka -bin $(BIN) -jars $(KAFKA_TOOLS)/broker/jars $(BENCH_FLAGS)
+
+# Each release gets a worker with its own Go client.
+bench-speed: build old bench-driver ## measure bulk loads, reads by key and single writes beside OLD and a minimal pipeline (BENCH_FLAGS)
+	$(BENCH_BUILD) -o $(BIN)/bench-worker ./worker
+	GO=$(GO) test/bench/oldworker.sh $(OLD) $(OLD_BIN)
+	$(TOOLS)/bench speed -bin $(BIN) -old $(OLD_BIN) $(BENCH_FLAGS)
 
 bench-commit: bench-driver ## measure durable commits beside those of OLD, on disks of different speed (BENCH_FLAGS)
 	@set -eu; tmp=$$(mktemp -d); trap 'rm -rf "$$tmp"' EXIT; \

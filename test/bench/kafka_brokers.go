@@ -145,6 +145,8 @@ func (k *brokers) drop(ctx context.Context, topics []string) error {
 // finish writes out what brokers without fsync have left in the page cache.
 func (k *brokers) finish(ctx context.Context) error { return syncDisk(ctx, k.dir) }
 
+func (k *brokers) freeSpace(ctx context.Context) error { return syncDisk(ctx, k.dir) }
+
 // warmBrokers starts brokers, and runs every kind of load on them for -warm. Three JVMs on a small machine compile for
 // minutes. The JIT counts calls, so small requests get most of the time.
 func (b *bench) warmBrokers(ctx context.Context) *brokers {
@@ -152,8 +154,8 @@ func (b *bench) warmBrokers(ctx context.Context) *brokers {
 	k.start(ctx)
 	names := slices.DeleteFunc(b.systemNames(), func(name string) bool { return !isKafka(name) })
 	loads := []workload{
-		b.oneStream(small, false), b.singleProduces(1, 1, 1), b.oneStream(large, true), b.singleProduces(64, 8, 1),
-		b.batchProduces(), b.deliveries(), b.oneStream(large, false), b.singleProduces(64, 8, 12),
+		b.oneStream(newValues(small), false), b.singleProduces(1, 1, 1), b.oneStream(newValues(large), true), b.singleProduces(64, 8, 1),
+		b.batchProduces(), b.deliveries(), b.oneStream(newValues(large), false), b.singleProduces(64, 8, 12),
 	}
 	length := time.Duration(b.scaled(int(b.warm)))
 	begun := time.Now()

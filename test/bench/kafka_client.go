@@ -157,7 +157,10 @@ func (p kafkaProtocol) dial(ctx context.Context, opt writerOptions) (writer, err
 	if opt.lz4 {
 		codec = kgo.Lz4Compression()
 	}
-	opts := []kgo.Opt{kgo.ProducerLinger(opt.linger), kgo.ProducerBatchCompression(codec)}
+	opts := []kgo.Opt{kgo.ProducerBatchCompression(codec)}
+	if !opt.hasDefaults {
+		opts = append(opts, kgo.ProducerLinger(opt.linger))
+	}
 	if opt.window > 0 {
 		opts = append(opts, kgo.MaxBufferedRecords(opt.window))
 	}
@@ -190,7 +193,7 @@ func (w kafkaWriter) produceBatch(ctx context.Context, topic string, batch ...[]
 }
 
 func (w kafkaWriter) stream(ctx context.Context, topic string, v values, more func(int) bool) (int, error) {
-	return w.send(ctx, topic, v.at, more)
+	return w.send(ctx, topic, v.At, more)
 }
 
 func (w kafkaWriter) send(ctx context.Context, topic string, value func(int) []byte, more func(int) bool) (sent int, _ error) {

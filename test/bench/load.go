@@ -8,11 +8,11 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/logd-io/logd/test/bench/internal/work"
 	"github.com/logd-io/logd/test/harness"
 )
 
@@ -26,6 +26,8 @@ const (
 	jetStream = "jetstream"
 	etcd      = "etcd"
 	old       = "old"
+	current   = "new"
+	limit     = "limit" // the minimal pipeline
 
 	listener   = "listener" // logproxy's Kafka listener
 	kafkaFsync = "kafka-fsync"
@@ -83,10 +85,10 @@ func (t target) cpu() figures {
 	return used
 }
 
-// charge adds the CPU time per record to the result of work.
-func (t target) charge(work func() result) result {
+// charge adds the CPU time per record to the result of run.
+func (t target) charge(run func() result) result {
 	before := t.cpu()
-	r := work()
+	r := run()
 	for i, f := range t.cpu() {
 		f.value = (f.value - before[i].value) / float64(r.records)
 		r.extra = append(r.extra, f)
@@ -106,7 +108,7 @@ type result struct {
 
 // bulkResult is the result of n records of one size, with their rate in bytes.
 func bulkResult(n, size int, elapsed time.Duration) result {
-	return result{records: n, elapsed: elapsed, written: n, extra: figures{{"MiB/s", mib(int64(n*size)) / elapsed.Seconds()}}}
+	return result{records: n, elapsed: elapsed, written: n, extra: figures{{bulkRate, mib(int64(n*size)) / elapsed.Seconds()}}}
 }
 
 // lastWrite is a client's newest acknowledged record.
@@ -173,21 +175,9 @@ func newRecords(n, size int) [][]byte {
 
 // closedLoop lets each client make one call at a time for d, and waits for the last response.
 func closedLoop(ctx context.Context, clients int, d time.Duration, call func(ctx context.Context, client int) error) (result, error) {
-	took := make([][]time.Duration, clients)
 	begun := time.Now()
-	err := parallel(ctx, clients, func(ctx context.Context, i int) error {
-		for t := time.Now(); t.Sub(begun) < d; {
-			if err := call(ctx, i); err != nil {
-				return err
-			}
-			now := time.Now()
-			took[i], t = append(took[i], now.Sub(t)), now
-		}
-		return nil
-	})
-	elapsed := time.Since(begun)
-	all := slices.Concat(took...)
-	return result{records: len(all), elapsed: elapsed, latencies: all}, err
+	took, err := work.ClosedLoop(ctx, clients, d, call)
+	return result{records: len(took), elapsed: time.Since(begun), latencies: took}, err
 }
 
 // calls is the load of clients that write one record at a time.
@@ -250,22 +240,11 @@ func (b *bench) produceStream(ctx context.Context, targets []target, sizes ...in
 	}
 }
 
-// during lets a stream continue for d. It seldom reads the clock, which would slow down a fast stream.
-func during(d time.Duration) func(sent int) bool {
-	begun := time.Now()
-	return func(sent int) bool { return sent%64 != 1 || time.Since(begun) < d }
-}
-
-// upTo lets a stream write n records.
-func upTo(n int) func(sent int) bool {
-	return func(sent int) bool { return sent < n }
-}
-
 // streaming is the load of one stream of produces.
 func streaming(size int) load {
 	return func(ctx context.Context, t target, d time.Duration) result {
 		begun := time.Now()
-		acked := must(t.stream(ctx, size, during(d)))
+		acked := must(t.stream(ctx, size, work.During(d)))
 		return result{records: acked, elapsed: time.Since(begun), written: acked}
 	}
 }
@@ -294,7 +273,7 @@ func fill(ctx context.Context, n, size int, targets ...target) {
 	}
 	for i, t := range targets {
 		if must(t.next(ctx)) == before[i] {
-			must(t.stream(ctx, size, upTo(n)))
+			must(t.stream(ctx, size, work.UpTo(n)))
 		}
 	}
 }

@@ -3,13 +3,13 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 
 	"google.golang.org/grpc"
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
+	"github.com/logd-io/logd/test/bench/internal/work"
 	"github.com/logd-io/logd/test/harness"
 )
 
@@ -85,7 +85,7 @@ func (b *bench) logd(ctx context.Context, c *cluster, r route, name string, vers
 			return resp.GetRecord().GetValue(), err
 		},
 		stream: func(ctx context.Context, size int, more func(int) bool) (int, error) {
-			return produceWhile(ctx, r.firstTopic(first), client.DefaultWindow, zeros(size).at, more)
+			return work.ProduceWhile(ctx, r.firstTopic(first), client.DefaultWindow, zeros(size).At, more)
 		},
 		read: func(ctx context.Context, from uint64, more func([]byte) bool) error {
 			// gRPC chooses a connection's flow-control window partly by chance, and the rate depends on it. So each
@@ -95,7 +95,7 @@ func (b *bench) logd(ctx context.Context, c *cluster, r route, name string, vers
 				return err
 			}
 			defer reader.Close()
-			return consumeWhile(ctx, r.firstTopic(reader), from, more)
+			return work.ConsumeWhile(ctx, r.firstTopic(reader).Consume, from, more)
 		},
 		queue: func(ctx context.Context, from uint64, _ int) queue { return b.newLogdQueue(ctx, conns, from) },
 		keys:  func(ctx context.Context) keyStore { return c.keysOver(ctx, conns) },
@@ -104,47 +104,6 @@ func (b *bench) logd(ctx context.Context, c *cluster, r route, name string, vers
 		must(t.write(ctx, i, nil)) // creates the topic
 	}
 	return t
-}
-
-// produceWhile sends numbered values through a Producer while more returns true, and waits for their acknowledgements.
-func produceWhile(ctx context.Context, t *client.Topic, window int, value func(int) []byte, more func(sent int) bool) (int, error) {
-	p, err := t.Producer(ctx, window)
-	if err != nil {
-		return 0, err
-	}
-	rec := new(logv1.Record)
-	sent := 0
-	for ; err == nil && more(sent); sent++ {
-		rec.Value = value(sent)
-		err = p.Send(ctx, rec)
-	}
-	err = errors.Join(err, p.Close(ctx))
-	acked := int(p.Progress().Acked)
-	if err == nil && acked != sent {
-		err = fmt.Errorf("the stream ended after %d of %d acknowledgements", acked, sent)
-	}
-	return acked, err
-}
-
-var errEnough = errors.New("the reader has enough")
-
-// consumeWhile passes values to more until that returns false. It fails at a gap in the offsets.
-func consumeWhile(ctx context.Context, t *client.Topic, from uint64, more func([]byte) bool) error {
-	want := from
-	err := t.Consume(ctx, from, func(rec *logv1.Record) error {
-		if rec.GetOffset() != want {
-			return &harness.GapError{Want: want, Got: rec.GetOffset()}
-		}
-		want++
-		if !more(rec.GetValue()) {
-			return errEnough
-		}
-		return nil
-	})
-	if errors.Is(err, errEnough) {
-		return nil
-	}
-	return err
 }
 
 // keysOver gives the default topic keys.

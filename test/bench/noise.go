@@ -64,6 +64,28 @@ func machineCPU() time.Duration {
 	return ticks(string(must(os.ReadFile("/proc/stat"))), user, nice, kernel, irq, softIRQ, stolen)
 }
 
+// idleCPU returns the time that the CPUs have had nothing to do.
+func idleCPU() time.Duration {
+	const idle, awaitingDisk = 4, 5
+	return ticks(string(must(os.ReadFile("/proc/stat"))), idle, awaitingDisk)
+}
+
+// counterAfter returns the number that follows a label in a file of /proc.
+func counterAfter(path, label string) (n int64) {
+	_, rest, _ := strings.Cut(string(must(os.ReadFile(path))), label)
+	must(fmt.Sscan(rest, &n))
+	return n
+}
+
+// loopbackBytes returns the bytes that the processes of this machine have sent to each other.
+func loopbackBytes() int64 { return counterAfter("/proc/net/dev", " lo:") }
+
+// transferredBytes returns the bytes that a process has read and written, in sockets and files.
+func transferredBytes(pid int) int64 {
+	path := fmt.Sprintf("/proc/%d/io", pid)
+	return counterAfter(path, "rchar:") + counterAfter(path, "wchar:")
+}
+
 // jitCPU returns the time that the compiler threads of JVMs have used.
 func jitCPU(processes []*harness.Process) (sum time.Duration) {
 	const user, kernel = 11, 12 // counted from the end of the thread's name

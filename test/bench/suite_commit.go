@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/logd-io/logd/pkg/client"
+	"github.com/logd-io/logd/test/bench/internal/work"
 	"github.com/logd-io/logd/test/harness"
 )
 
@@ -88,7 +89,7 @@ func bulkOnSlowDisk(ctx context.Context, b *bench) {
 		if b.old != "" {
 			contenders = append(contenders, of("old logproxy", b.old))
 		}
-		printTable(fmt.Sprintf("sync+10ms, %d B, producers: %d, window: %d", v.size, p.producers, p.window), b.takeTurns(ctx, contenders)...)
+		printTable(fmt.Sprintf("sync+10ms, %d B, producers: %d, window: %d", v.Size, p.producers, p.window), b.takeTurns(ctx, contenders)...)
 	}
 }
 
@@ -102,10 +103,10 @@ func (b *bench) producers(ctx context.Context, c *cluster, n, window int, v valu
 		var total atomic.Int64
 		begun := time.Now()
 		check(parallel(ctx, n, func(ctx context.Context, i int) error {
-			acked, err := produceWhile(ctx, clients[i].Log(), window, v.at, during(d))
+			acked, err := work.ProduceWhile(ctx, clients[i].Log(), window, v.At, work.During(d))
 			total.Add(int64(acked))
 			return err
 		}))
-		return bulkResult(int(total.Load()), v.size, time.Since(begun))
+		return bulkResult(int(total.Load()), v.Size, time.Since(begun))
 	}
 }

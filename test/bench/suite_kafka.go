@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/logd-io/logd/test/bench/internal/work"
 	"github.com/logd-io/logd/test/harness"
 )
 
@@ -14,20 +15,21 @@ import (
 // latencies come late, when Kafka is warmest.
 var kafkaSuite = suite{
 	name: "kafka", about: "logd's own API and its Kafka listener, beside Apache Kafka with and without fsync", rounds: 3, time: time.Second,
-	targets: []string{logproxy, listener, kafkaFsync, kafka},
+	targets: []string{logproxy, listener, kafkaFsync, kafka, limit},
 	scenarios: []scenario{
 		{"life", life},
 		concurrent("many", func(b *bench) (int, int) { return b.conns, 1 }),
 		concurrent("shared", func(*bench) (int, int) { return 1, 1 }),
 		concurrent("topics", func(b *bench) (int, int) { return b.conns, b.scaled(100) }),
-		{"sustained", sustainedStream},
-		{"batches", func(ctx context.Context, b *bench) { b.compareSystems(ctx, b.batchProduces()) }},
-		{"stream", func(ctx context.Context, b *bench) {
-			for _, size := range flagOr(b.size, small, large) {
-				b.compareSystems(ctx, b.oneStream(size, false))
+		{"sustained", func(ctx context.Context, b *bench) {
+			for _, shape := range shapes(b.kindsOr(allKinds...), flagOr(b.size, large)) {
+				b.sustainedStream(ctx, valuesOf(shape))
 			}
 		}},
-		{"stream-lz4", func(ctx context.Context, b *bench) { b.compareSystems(ctx, b.oneStream(cmp.Or(b.size, large), true)) }},
+		{"batches", func(ctx context.Context, b *bench) { b.compareSystems(ctx, b.batchProduces()) }},
+		streams("stream", func(b *bench, v values) workload { return b.oneStream(v, false) }, allKinds, small, large),
+		streams("stream-default", func(_ *bench, v values) workload { return defaultStream(v) }, []work.Kind{work.JSON}, small, large),
+		streams("stream-lz4", func(b *bench, v values) workload { return b.oneStream(v, true) }, allKinds, large),
 		reading("read", false),
 		{"one", func(ctx context.Context, b *bench) { b.compareSystems(ctx, b.singleProduces(1, 1, 1)) }},
 		{"tail", func(ctx context.Context, b *bench) { b.compareSystems(ctx, b.deliveries()) }},
@@ -54,8 +56,29 @@ func (b *bench) compareSystems(ctx context.Context, w workload) {
 		for _, s := range b.systems(ctx, b.systemNames()...) {
 			contenders = append(contenders, contenderOf(s.name, func(d time.Duration) figures { return b.runWorkload(ctx, s, w, d) }))
 		}
+		if w.isBulk {
+			contenders = b.withLimit(contenders, func(d time.Duration) figures {
+				return b.limitOfWrites(ctx, w.values, maxBulkBytes/w.values.Size, d, false)
+			})
+		}
 		b.printTurns(ctx, w.title, contenders)
 	}))
+}
+
+// withLimit adds the minimal pipeline to the contenders, if -targets selects it.
+func (b *bench) withLimit(contenders []contender, measure func(time.Duration) figures) []contender {
+	if !b.hasTarget(limit) {
+		return contenders
+	}
+	return append(slices.Clip(contenders), contender{name: limit, measure: measure})
+}
+
+func streams(name string, load func(*bench, values) workload, kinds []work.Kind, sizes ...int) scenario {
+	return scenario{name, func(ctx context.Context, b *bench) {
+		for _, shape := range shapes(b.kindsOr(kinds...), flagOr(b.size, sizes...)) {
+			b.compareSystems(ctx, load(b, valuesOf(shape)))
+		}
+	}}
 }
 
 func concurrent(name string, spread func(*bench) (clients, topics int)) scenario {
@@ -67,10 +90,10 @@ func concurrent(name string, spread func(*bench) (clients, topics int)) scenario
 
 // sustainedStream charges a stream for the work that a burst puts off: logd packs all records, and Kafka's reach the disk.
 // logd gets a new cluster each time, because a leader pauses between two requests to pack everything.
-func sustainedStream(ctx context.Context, b *bench) {
-	size := cmp.Or(b.size, large)
+func (b *bench) sustainedStream(ctx context.Context, v values) {
+	size := v.Size
 	n := b.scaled(512 << 20 / size)
-	w := b.oneStream(size, false)
+	w := b.oneStream(v, false)
 	var contenders []contender
 	for _, name := range b.systemNames() {
 		contenders = append(contenders, contenderOf(name, func(time.Duration) figures {
@@ -79,7 +102,7 @@ func sustainedStream(ctx context.Context, b *bench) {
 			on := b.setUp(ctx, s, w)
 			b.settle(ctx)
 			measured := s.processes(ctx).observe(func() result {
-				writing := on.stream(ctx, w.values, upTo(n)).elapsed
+				writing := on.stream(ctx, w.values, work.UpTo(n)).elapsed
 				finishing := timed(func() { check(s.finish(ctx)) })
 				r := bulkResult(n, size, writing+finishing)
 				r.extra = append(r.extra, figures{{"writing s", writing.Seconds()}, {"the rest s", finishing.Seconds()}}...)
@@ -93,37 +116,24 @@ func sustainedStream(ctx context.Context, b *bench) {
 			return measured
 		}))
 	}
+	contenders = b.withLimit(contenders, func(time.Duration) figures { return b.limitOfWrites(ctx, v, n, 0, false) })
 	b.printTurns(ctx, fmt.Sprintf("%s, until %.0f MiB are packed or synced", w.title, mib(int64(n*size))), contenders)
-}
-
-// checkAllPacked fails unless each node reports that it has all records in packs. The metrics follow with a delay.
-func (c *cluster) checkAllPacked(ctx context.Context) {
-	for _, n := range c.Nodes {
-		await(ctx, "the packs of "+n.Name, func(ctx context.Context) error {
-			m, err := harness.Metrics(ctx, n.Admin)
-			packed := m["logd_packs_bytes"]
-			unpacked, isReported := m["logd_packs_unpacked_bytes"]
-			if !isReported || packed == 0 || unpacked > 0 {
-				return cmp.Or(err, fmt.Errorf("it has %.0f bytes of packs, and %.0f bytes are not packed", packed, unpacked))
-			}
-			return nil
-		})
-	}
 }
 
 func reading(name string, lz4 bool) scenario {
 	return scenario{name, func(ctx context.Context, b *bench) {
-		for _, size := range flagOr(b.size, small, large) {
-			check(b.scope(describeRecords(size, lz4), func() { b.compareReads(ctx, size, lz4) }))
+		for _, shape := range shapes(b.kindsOr(allKinds...), flagOr(b.size, small, large)) {
+			check(b.scope(describeRecords(shape, lz4), func() { b.compareReads(ctx, valuesOf(shape), lz4) }))
 		}
 	}}
 }
 
 // compareReads lets each system read a topic of its own, before and after logd packs. A topic exceeds logd's caches,
 // and takes much longer to read than a client to connect.
-func (b *bench) compareReads(ctx context.Context, size int, lz4 bool) {
+func (b *bench) compareReads(ctx context.Context, v values, lz4 bool) {
+	size := v.Size
 	n := b.scaled(256 << 20 / size)
-	w := b.oneStream(size, lz4)
+	w := b.oneStream(v, lz4)
 	var logd *listeningCluster
 	var filled []setup
 	var contenders []contender
@@ -134,7 +144,7 @@ func (b *bench) compareReads(ctx context.Context, size int, lz4 bool) {
 			logd = c
 			c.delayPacking(ctx, on.topics[0])
 		}
-		on.stream(filling, w.values, upTo(n))
+		on.stream(filling, w.values, work.UpTo(n))
 		w.values.checkStored(filling, s, on.topics, on.first(), n, true) // also warms up
 		filled = append(filled, on)
 		contenders = append(contenders, contenderOf(s.name, func(d time.Duration) figures {
@@ -148,14 +158,19 @@ func (b *bench) compareReads(ctx context.Context, size int, lz4 bool) {
 			})
 		}))
 	}
-	b.printTurns(ctx, "reading recent records, "+describeRecords(size, lz4), contenders)
-	if logd != nil {
-		if packed := sumOf(ctx, "logd_packs_written_bytes_total", logd.Nodes...); packed > 0 {
-			check(fmt.Errorf("logd has written %.0f bytes of packs, so the comparison is invalid; is the disk almost full?", packed))
+	printReads := func(place string, how storage) {
+		all := contenders
+		if b.hasTarget(limit) {
+			all = b.withLimit(contenders, b.limitOfReads(ctx, v, n, how))
 		}
+		b.printTurns(ctx, fmt.Sprintf("reading %s records, %s", place, describeRecords(v.Shape, lz4)), all)
+	}
+	printReads(recent, plainStorage)
+	if logd != nil {
+		logd.checkNothingPacked(ctx)
 		check(logd.packAll(ctx))
 		logd.checkAllPacked(ctx)
-		b.printTurns(ctx, "reading packed records, "+describeRecords(size, lz4), contenders)
+		printReads(packed, storageOf(v, decodedByReader))
 	}
 	for _, on := range filled {
 		check(on.drop(ctx, on.topics))
@@ -164,7 +179,7 @@ func (b *bench) compareReads(ctx context.Context, size int, lz4 bool) {
 
 // idleSystems measures the clusters at rest after a stream.
 func idleSystems(ctx context.Context, b *bench) {
-	w := b.oneStream(large, false)
+	w := b.oneStream(newValues(large), false)
 	var contenders []contender
 	sameServers := func(x, y string) bool { return isKafka(x) == isKafka(y) }
 	for _, s := range b.systems(ctx, slices.CompactFunc(b.systemNames(), sameServers)...) {
@@ -196,7 +211,7 @@ func life(ctx context.Context, b *bench) {
 			if isKafka(name) {
 				s = b.newBrokers(ctx).system(name)
 			} else {
-				s = b.newListeningCluster().system(name)
+				s = b.newListeningCluster(b.bin).system(name)
 			}
 			b.settle(ctx)
 			begun := time.Now()

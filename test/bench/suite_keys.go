@@ -12,6 +12,7 @@ import (
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/test/bench/internal/work"
 	"github.com/logd-io/logd/test/harness"
 )
 
@@ -34,7 +35,7 @@ type accounts struct {
 	versions []uint64
 }
 
-func (a *accounts) key(i int) string { return a.prefix + strconv.Itoa(i) + "-" }
+func (a *accounts) key(i int) string { return a.prefix + work.Key(i) }
 
 func valueOf(key string) []byte {
 	value := append(make([]byte, 0, small+16), key...)

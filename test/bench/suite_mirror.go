@@ -9,6 +9,7 @@ import (
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
+	"github.com/logd-io/logd/test/bench/internal/work"
 	"github.com/logd-io/logd/test/harness"
 )
 
@@ -54,7 +55,7 @@ func (b *bench) mirrorRate(ctx context.Context, n, size int) {
 	printTable("records/s", b.repeat(ctx, fmt.Sprint(size, " B"), func() figures {
 		round++
 		topic := fmt.Sprint("round", round)
-		must(harness.Produce(ctx, harness.InTopic(source, topic), size, upTo(n)))
+		must(harness.Produce(ctx, harness.InTopic(source, topic), size, work.UpTo(n)))
 		streamed := rate(func() int {
 			p := must(to.admin.Topic(topic+".streamed").Producer(ctx, 4096))
 			err := from.admin.Topic(topic).ConsumeRange(ctx, 0, uint64(n), func(r *logv1.Record) error { return p.Send(ctx, r) })

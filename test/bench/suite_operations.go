@@ -13,6 +13,7 @@ import (
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/membership"
 	"github.com/logd-io/logd/pkg/membership/membershiptest"
+	"github.com/logd-io/logd/test/bench/internal/work"
 	"github.com/logd-io/logd/test/harness"
 )
 
@@ -283,7 +284,7 @@ func nodeMemory(ctx context.Context, b *bench) {
 	for _, size := range []int{small, large, 64 << 10} {
 		n := b.scaled(min(b.records, 1<<30/size) / streams)
 		check(parallel(ctx, streams, func(ctx context.Context, _ int) error {
-			_, err := t.stream(ctx, size, upTo(n))
+			_, err := t.stream(ctx, size, work.UpTo(n))
 			return err
 		}))
 	}

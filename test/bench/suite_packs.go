@@ -17,6 +17,7 @@ import (
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
+	"github.com/logd-io/logd/test/bench/internal/work"
 	"github.com/logd-io/logd/test/harness"
 )
 
@@ -188,7 +189,7 @@ func (b *bench) withOrders(ctx context.Context, c *cluster, name string, versus 
 	topic := b.client(ctx, plaintext(c.proxy.Addr)).Log()
 	events := orders()
 	t.stream = func(ctx context.Context, _ int, more func(int) bool) (int, error) {
-		return produceWhile(ctx, topic, client.DefaultWindow, func(i int) []byte { return events[i%len(events)] }, more)
+		return work.ProduceWhile(ctx, topic, client.DefaultWindow, func(i int) []byte { return events[i%len(events)] }, more)
 	}
 	return t
 }

@@ -9,6 +9,7 @@ import (
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
+	"github.com/logd-io/logd/test/bench/internal/work"
 	"github.com/logd-io/logd/test/harness"
 )
 
@@ -27,8 +28,10 @@ type servers interface {
 	processes(context.Context) target
 	// drop deletes topics.
 	drop(ctx context.Context, topics []string) error
-	// finish does the work that the servers have put off, and returns when it is done.
+	// finish does the work on the records that the servers have put off, and returns as soon as it is done.
 	finish(context.Context) error
+	// freeSpace returns when the records of deleted topics cause no further work.
+	freeSpace(context.Context) error
 }
 
 // protocol is a client library with the address of a cluster. Each topic has one partition.
@@ -43,9 +46,11 @@ type protocol interface {
 }
 
 type writerOptions struct {
-	window int           // records in flight in a stream
+	window int           // records in flight in a stream; 0: the client's default
 	linger time.Duration // only for Kafka's protocol
 	lz4    bool          // only for Kafka's protocol
+	// hasDefaults leaves the linger to the client of Kafka's protocol.
+	hasDefaults bool
 }
 
 // writer is one client. Its methods return when all their records are acknowledged.
@@ -61,15 +66,17 @@ func isKafka(name string) bool { return name == kafkaFsync || name == kafka }
 
 // systemNames returns the systems that -targets selects.
 func (b *bench) systemNames() []string {
-	return slices.DeleteFunc([]string{logproxy, listener, kafkaFsync, kafka}, func(name string) bool { return !slices.Contains(b.targets, name) })
+	return slices.DeleteFunc([]string{logproxy, listener, kafkaFsync, kafka}, func(name string) bool { return !b.hasTarget(name) })
 }
 
-// contenderOf divides the figures of both of logd's systems by those of both of Kafka's.
+func (b *bench) hasTarget(name string) bool { return slices.Contains(b.targets, name) }
+
+// contenderOf divides the figures of both of logd's systems by those of both of Kafka's, and by the minimal pipeline's.
 func contenderOf(name string, measure func(time.Duration) figures) contender {
 	if isKafka(name) {
 		return contender{name: name, measure: measure}
 	}
-	return contender{name, []string{kafkaFsync, kafka}, measure}
+	return contender{name, []string{kafkaFsync, kafka, limit}, measure}
 }
 
 // systems returns running systems. Those of logd share a new cluster, which lasts until the end of the scope.
@@ -84,7 +91,7 @@ func (b *bench) systems(ctx context.Context, names ...string) (systems []*system
 			continue
 		}
 		if c == nil {
-			c = b.newListeningCluster()
+			c = b.newListeningCluster(b.bin)
 			c.start(ctx)
 		}
 		systems = append(systems, c.system(name))
@@ -92,12 +99,17 @@ func (b *bench) systems(ctx context.Context, names ...string) (systems []*system
 	return systems
 }
 
-// newTopics creates n topics.
-func (s *system) newTopics(ctx context.Context, n int) (topics []string) {
+func newTopicNames(n int) (topics []string) {
 	id := rand.Uint32()
 	for i := range n {
 		topics = append(topics, fmt.Sprintf("bench-%08x-%d", id, i))
 	}
+	return topics
+}
+
+// newTopics creates n topics.
+func (s *system) newTopics(ctx context.Context, n int) []string {
+	topics := newTopicNames(n)
 	check(harness.Until(ctx, func() error { return s.create(ctx, topics) }))
 	return topics
 }
@@ -121,8 +133,8 @@ type listeningCluster struct {
 }
 
 // newListeningCluster prepares a cluster that lasts until the end of the scope.
-func (b *bench) newListeningCluster() *listeningCluster {
-	c := must(harness.New(harness.Options{Bin: b.bin, Dir: b.tempDir(b.dir)}))
+func (b *bench) newListeningCluster(bin string) *listeningCluster {
+	c := must(harness.New(harness.Options{Bin: bin, Dir: b.tempDir(b.dir)}))
 	b.cleanup(c.Close)
 	addr := c.Host(listenerHost) + brokerPort
 	proxy := must(c.AddProxy(fmt.Sprintf("kafka { listen = [%q] }", addr)))
@@ -166,7 +178,9 @@ func (c *listeningCluster) drop(ctx context.Context, topics []string) error {
 	})
 }
 
-func (c *listeningCluster) finish(ctx context.Context) error { return c.packAll(ctx) }
+func (c *listeningCluster) finish(ctx context.Context) error { return c.pack(ctx) }
+
+func (c *listeningCluster) freeSpace(ctx context.Context) error { return c.packAll(ctx) }
 
 // nativeProtocol is logd's own API, through pkg/client.
 type nativeProtocol struct{ connect dialer }
@@ -206,7 +220,7 @@ func (p nativeProtocol) read(ctx context.Context, topic string, from int, more f
 		return err
 	}
 	defer c.Close()
-	return consumeWhile(ctx, c.Topic(topic), uint64(from), more)
+	return work.ConsumeWhile(ctx, c.Topic(topic).Consume, uint64(from), more)
 }
 
 func (p nativeProtocol) dial(_ context.Context, opt writerOptions) (writer, error) {
@@ -234,5 +248,5 @@ func (w nativeWriter) produceBatch(ctx context.Context, topic string, batch ...[
 }
 
 func (w nativeWriter) stream(ctx context.Context, topic string, v values, more func(int) bool) (int, error) {
-	return produceWhile(ctx, w.Topic(topic), w.window, v.at, more)
+	return work.ProduceWhile(ctx, w.Topic(topic), w.window, v.At, more)
 }

@@ -1,53 +1,51 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"hash/maphash"
-	"math/rand/v2"
+
+	"github.com/logd-io/logd/test/bench/internal/work"
 )
 
-// values is an endless, numbered sequence of records of one size.
-type values struct {
-	size int
-	data []byte
+var allKinds = []work.Kind{work.JSON, work.Mixed, work.Random}
+
+// kindsOr returns the kinds of records that -kinds selects, or else the scenario's own.
+func (b *bench) kindsOr(own ...work.Kind) []work.Kind {
+	if b.kinds != nil {
+		return b.kinds
+	}
+	return own
 }
 
-// newValues returns JSON orders that are cut to size. They repeat after 16 MiB, which is further than a compressor looks.
-func newValues(size int) values {
-	r := rand.New(rand.NewPCG(1, 2))
-	states := []string{"created", "paid", "packed", "shipped", "returned"}
-	var data []byte
-	for id := 1_000_000; len(data) < 16<<20; id++ {
-		end := len(data) + size
-		data = fmt.Appendf(data, `{"id":%d,"user":"%08x","state":%q,"items":[`, id, r.Uint32(), states[r.IntN(len(states))])
-		for len(data) < end {
-			data = fmt.Appendf(data, `{"sku":"A-%05d","count":%d,"price":%.2f,"currency":"EUR"},`, r.IntN(1e5), 1+r.IntN(5), 200*r.Float64())
+// shapes returns each kind in each size.
+func shapes(kinds []work.Kind, sizes []int) (all []work.Shape) {
+	for _, kind := range kinds {
+		for _, size := range sizes {
+			all = append(all, work.Shape{Kind: kind, Size: size})
 		}
-		data = data[:end]
 	}
-	return values{size, data}
+	return all
 }
+
+// values are records that can be compared with those of a system.
+type values struct{ work.Values }
+
+func valuesOf(shape work.Shape) values { return values{work.NewValues(shape)} }
+
+// newValues returns JSON.
+func newValues(size int) values { return valuesOf(work.Shape{Kind: work.JSON, Size: size}) }
 
 // zeros returns records that take no time to make.
-func zeros(size int) values { return values{size, make([]byte, size)} }
+func zeros(size int) values {
+	return values{work.Values{Shape: work.Shape{Size: size}, Data: make([]byte, size)}}
+}
 
-func (v values) at(i int) []byte { return v.data[i*v.size%len(v.data):][:v.size] }
+func (v values) canShrink() bool { return v.Kind != work.Random }
 
 // readOrdered reads n records, and fails unless they are the first n values.
 func (v values) readOrdered(ctx context.Context, s *system, topic string, from, n int) error {
-	i := 0
-	err := s.read(ctx, topic, from, func(value []byte) bool {
-		if !bytes.Equal(value, v.at(i)) {
-			return false
-		}
-		i++
-		return i < n
-	})
-	if err == nil && i < n {
-		err = fmt.Errorf("the record at offset %d differs from the acknowledged record", from+i)
-	}
+	_, err := v.Compare(func(more func([]byte) bool) error { return s.read(ctx, topic, from, more) }, work.UpTo(n))
 	return err
 }
 
@@ -68,7 +66,7 @@ func (v values) checkStored(ctx context.Context, s *system, topics []string, fro
 	seed := maphash.MakeSeed()
 	var want, got uint64
 	for i := range n {
-		want += maphash.Bytes(seed, v.at(i))
+		want += maphash.Bytes(seed, v.At(i))
 	}
 	for topic, end := range ends {
 		if left := end - from; left > 0 {

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/test/bench/internal/work"
 )
 
 // storedLetters is a topic with a record for each letter.
@@ -28,6 +30,7 @@ func (s storedLetters) read(_ context.Context, _ string, from int, more func([]b
 }
 
 func TestStoredRecordsMustBeTheAcknowledgedOnes(t *testing.T) {
+	abc := values{work.Values{Shape: work.Shape{Size: 1}, Data: []byte("abc")}}
 	for _, c := range []struct {
 		stored    string
 		isOrdered bool
@@ -35,14 +38,14 @@ func TestStoredRecordsMustBeTheAcknowledgedOnes(t *testing.T) {
 	}{
 		{"-abca", true, ""},
 		{"-acba", false, ""},
-		{"-acba", true, "offset 2 differs"},
-		{"-abcx", true, "offset 4 differs"},
+		{"-acba", true, "number 1 differs"},
+		{"-abcx", true, "number 3 differs"},
 		{"-abcc", false, "differs"},
 		{"-abc", false, "grew by 3"},
 		{"-abcab", true, "grew by 5"},
 	} {
 		s := &system{protocol: storedLetters{letters: c.stored}}
-		err := new(bench).scope(c.stored, func() { values{1, []byte("abc")}.checkStored(t.Context(), s, []string{"t"}, 1, 4, c.isOrdered) })
+		err := new(bench).scope(c.stored, func() { abc.checkStored(t.Context(), s, []string{"t"}, 1, 4, c.isOrdered) })
 		if c.want == "" {
 			require.NoError(t, err)
 		} else {

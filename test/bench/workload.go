@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/logd-io/logd/test/bench/internal/work"
 	"github.com/logd-io/logd/test/harness"
 )
 
@@ -71,7 +72,7 @@ func (b *bench) runWorkload(ctx context.Context, s *system, w workload, d time.D
 	})
 	check(s.drop(ctx, topics))
 	if w.isBulk {
-		check(s.finish(ctx)) // or logd would free the space during another system's turn
+		check(s.freeSpace(ctx)) // or logd would free the space during another system's turn
 	}
 	return measured
 }
@@ -80,12 +81,12 @@ func (b *bench) runWorkload(ctx context.Context, s *system, w workload, d time.D
 func (b *bench) singleProduces(producers, clients, topics int) workload {
 	v := newValues(cmp.Or(b.size, small))
 	return workload{
-		title:   fmt.Sprintf("%d in flight, %d B, clients: %d, topics: %d", producers, v.size, clients, topics),
+		title:   fmt.Sprintf("%d in flight, %d B, clients: %d, topics: %d", producers, v.Size, clients, topics),
 		clients: clients, topics: topics, values: v, isOrdered: producers == 1 && topics == 1,
 		run: func(ctx context.Context, on setup, d time.Duration) result {
 			var taken atomic.Int64
 			r := must(closedLoop(ctx, producers, d, func(ctx context.Context, i int) error {
-				return on.writers[i%clients].produce(ctx, on.topics[rand.IntN(topics)], v.at(int(taken.Add(1))-1))
+				return on.writers[i%clients].produce(ctx, on.topics[rand.IntN(topics)], v.At(int(taken.Add(1))-1))
 			}))
 			r.written = r.records
 			return r
@@ -97,9 +98,9 @@ func (b *bench) singleProduces(producers, clients, topics int) workload {
 func (b *bench) batchProduces() workload {
 	v := newValues(cmp.Or(b.size, small))
 	clients := cmp.Or(b.calls, 4)
-	count := max(1, 100_000/v.size)
+	count := max(1, 100_000/v.Size)
 	return workload{
-		title:   fmt.Sprintf("%d batches in flight, %d × %d B", clients, count, v.size),
+		title:   fmt.Sprintf("%d batches in flight, %d × %d B", clients, count, v.Size),
 		clients: clients, topics: 1, values: v, isBulk: true,
 		options: writerOptions{linger: 50 * time.Millisecond}, // keeps a batch whole; its flush ends the wait
 		run: func(ctx context.Context, on setup, d time.Duration) result {
@@ -107,45 +108,50 @@ func (b *bench) batchProduces() workload {
 			begun := time.Now()
 			check(parallel(ctx, clients, func(ctx context.Context, client int) (err error) {
 				batch := make([][]byte, count)
-				for err == nil && time.Since(begun) < d && int(taken.Load())*v.size < maxBulkBytes {
+				for err == nil && time.Since(begun) < d && int(taken.Load())*v.Size < maxBulkBytes {
 					first := int(taken.Add(int64(count))) - count
 					for i := range batch {
-						batch[i] = v.at(first + i)
+						batch[i] = v.At(first + i)
 					}
 					err = on.writers[client].produceBatch(ctx, on.topics[0], batch...)
 				}
 				return err
 			}))
-			return bulkResult(int(taken.Load()), v.size, time.Since(begun))
+			return bulkResult(int(taken.Load()), v.Size, time.Since(begun))
 		},
 	}
 }
 
 // oneStream writes in order, with -window records in flight.
-func (b *bench) oneStream(size int, lz4 bool) workload {
-	v := newValues(size)
+func (b *bench) oneStream(v values, lz4 bool) workload {
+	return streamOf("one stream, "+describeRecords(v.Shape, lz4), v, writerOptions{window: b.window, linger: 5 * time.Millisecond, lz4: lz4})
+}
+
+// defaultStream is oneStream with the window and the linger that each client has by default.
+func defaultStream(v values) workload {
+	return streamOf("one stream with default settings, "+v.Shape.String(), v, writerOptions{hasDefaults: true})
+}
+
+func streamOf(title string, v values, options writerOptions) workload {
 	return workload{
-		title:   "one stream, " + describeRecords(size, lz4),
-		clients: 1, topics: 1, values: v, isOrdered: true, isBulk: true,
-		options: writerOptions{window: b.window, linger: 5 * time.Millisecond, lz4: lz4},
+		title: title, clients: 1, topics: 1, values: v, isOrdered: true, isBulk: true, options: options,
 		run: func(ctx context.Context, on setup, d time.Duration) result {
-			hasTime := during(d)
-			return on.stream(ctx, v, func(sent int) bool { return hasTime(sent) && sent*size < maxBulkBytes })
+			return on.stream(ctx, v, work.Within(maxBulkBytes/v.Size, d))
 		},
 	}
 }
 
-func describeRecords(size int, lz4 bool) string {
+func describeRecords(shape work.Shape, lz4 bool) string {
 	if lz4 {
-		return fmt.Sprintf("%d B, lz4 in Kafka's protocol", size)
+		return shape.String() + ", lz4 in Kafka's protocol"
 	}
-	return fmt.Sprintf("%d B", size)
+	return shape.String()
 }
 
 func (s setup) stream(ctx context.Context, v values, more func(sent int) bool) result {
 	begun := time.Now()
 	acked := must(s.writers[0].stream(ctx, s.topics[0], v, more))
-	return bulkResult(acked, v.size, time.Since(begun))
+	return bulkResult(acked, v.Size, time.Since(begun))
 }
 
 // deliveries measures from the start of a produce until a waiting reader has the record.
@@ -161,7 +167,7 @@ func (b *bench) deliveries() workload {
 			written := 0
 			t := target{write: func(ctx context.Context, _ int, _ []byte) (uint64, error) {
 				written++
-				return 0, on.writers[0].produce(ctx, on.topics[0], v.at(written-1))
+				return 0, on.writers[0].produce(ctx, on.topics[0], v.At(written-1))
 			}}
 			a.delays(ctx, t, time.Millisecond, 0) // waits for the reader's start
 			r := a.delays(ctx, t, time.Millisecond, d)
@@ -179,7 +185,7 @@ func (s setup) writeThroughFailover(ctx context.Context, v values) (longest time
 	defer time.AfterFunc(200*time.Millisecond+rand.N(2*time.Second), func() { killed <- leader.Kill() }).Stop()
 	n := 0
 	for left := 50; left > 0; n++ {
-		took := timed(func() { check(s.writers[0].produceBatch(ctx, s.topics[0], v.at(n))) })
+		took := timed(func() { check(s.writers[0].produceBatch(ctx, s.topics[0], v.At(n))) })
 		if len(killed) > 0 {
 			longest = max(longest, took)
 			left--
