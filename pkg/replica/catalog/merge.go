@@ -11,6 +11,7 @@ import (
 
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/manifest"
 )
 
 // merge joins the partitions of a topic in the order of their positions. One goroutine uses it.
@@ -36,7 +37,8 @@ import (
 type merge struct {
 	c          *Catalog
 	isBackward bool
-	key        []byte // if not nil, only the records with this key are collected
+	key        []byte     // if not nil, only the records with this key are collected
+	frames     FrameLimit // NoFrames with isBackward or key
 
 	waiting   *btree.BTreeG[*mergedPartition] // the partitions that may have unread records, by head
 	pool      *btree.BTreeG[pooledBatch]      // by rank
@@ -76,19 +78,9 @@ func (p *mergedPartition) end() record.Offset {
 	return p.ReadEnd()
 }
 
-// clip drops the records from p.stop on. The first batch begins below it.
-func (p *mergedPartition) clip(batches []record.Batch) []record.Batch {
-	for i := 0; p.hasStop && i < len(batches); i++ {
-		if b := &batches[i]; b.Next() >= p.stop {
-			*b = b.Within(b.First, p.stop)
-			return batches[:i+1]
-		}
-	}
-	return batches
-}
-
 type pooledBatch struct {
 	record.Batch
+	frame     *Frame // as in PartitionBatch
 	partition *mergedPartition
 	rank      rank
 }
@@ -97,7 +89,12 @@ type pooledBatch struct {
 // take many times its limit.
 const pooledBatchBytes = 96
 
-func (b *pooledBatch) size() int { return len(b.Records) + pooledBatchBytes }
+func (b *pooledBatch) size() int {
+	if b.frame != nil {
+		return b.frame.cost() + pooledBatchBytes
+	}
+	return len(b.Records) + pooledBatchBytes
+}
 
 func newMerge(c *Catalog, isBackward bool) *merge {
 	isEarlier := func(a, b *mergedPartition) bool { return a.head < b.head || a.head == b.head && a.number < b.number }
@@ -258,12 +255,29 @@ func (m *merge) step(p *mergedPartition, stepBytes int, bound rank) error {
 		m.move(p, p.offset, head)
 		return nil
 	}
-	batches, err := m.c.ReadFrom(p.Topic, p.offset, stepBytes, m.buffer)
+	q := m.nextPieces(p, stepBytes, m.buffer)
+	q.isMerged = true
+	pieces, err := m.c.readPieces(q)
 	if err != nil {
 		return err
 	}
-	m.collectAll(p, p.clip(batches), bound)
+	for _, piece := range pieces {
+		if piece.Frame != nil {
+			m.collectFrame(p, piece.Frame, bound)
+		} else {
+			m.collectAll(p, piece.Batches, bound)
+		}
+		if p.offset < piece.Next() { // it has reached the bound
+			break
+		}
+	}
 	return nil
+}
+
+// nextPieces returns the query for the next records of p in a forward merge.
+func (m *merge) nextPieces(p *mergedPartition, maxBytes int, buffer func(int) []byte) pieceQuery {
+	wanted := manifest.Range{From: p.offset, To: p.end()}
+	return pieceQuery{topic: p.Topic, wanted: wanted, maxBytes: maxBytes, frames: m.frames, buffer: buffer}
 }
 
 func (m *merge) buffer(n int) []byte { return growing(&m.scratch)(n) }
@@ -301,23 +315,49 @@ func (m *merge) collectAll(p *mergedPartition, batches []record.Batch, bound ran
 	}
 }
 
+// collectFrame is collectAll for a frame, whose records have consecutive positions.
+func (m *merge) collectFrame(p *mergedPartition, f *Frame, bound rank) {
+	b := f.outline()
+	begin, end := m.span(&b)
+	if begin >= bound {
+		m.unread(p, &b)
+		return
+	}
+	f.Data = bytes.Clone(f.Data) // the next step reuses the memory
+	m.addToPool(p, b, f)
+	m.move(p, b.Next(), end)
+}
+
+// hasOutdatedFrame reports whether a frame in the pool has a record that was erased, deleted or changed since it was read,
+// or is larger than the reader takes by now. v is the current view.
+func (m *merge) hasOutdatedFrame(v *View) (isOutdated bool) {
+	m.pool.Ascend(func(b pooledBatch) bool {
+		if b.frame != nil {
+			now, err := m.c.FindID(b.partition.ID)
+			isOutdated = err != nil || !m.frames.allows(b.frame.Memory(), b.frame.Size) || !b.frame.isShownBy(v.frameRuleOf(&now))
+		}
+		return !isOutdated
+	})
+	return isOutdated
+}
+
 // collect puts copies into the pool. A slice of b would keep its whole chunk in memory.
 func (m *merge) collect(p *mergedPartition, b *record.Batch) {
 	m.readBytes += len(b.Records)
 	if m.key != nil {
 		for one := range recordsWithKey(b, m.key) {
-			m.addToPool(p, one)
+			m.addToPool(p, one, nil)
 		}
 		return
 	}
 	own := *b
 	own.Records = bytes.Clone(b.Records)
-	m.addToPool(p, own)
+	m.addToPool(p, own, nil)
 }
 
-func (m *merge) addToPool(p *mergedPartition, b record.Batch) {
+func (m *merge) addToPool(p *mergedPartition, b record.Batch, frame *Frame) {
 	begin, _ := m.span(&b)
-	pooled := pooledBatch{Batch: b, partition: p, rank: begin}
+	pooled := pooledBatch{Batch: b, frame: frame, partition: p, rank: begin}
 	m.pool.ReplaceOrInsert(pooled)
 	m.poolBytes += pooled.size()
 }

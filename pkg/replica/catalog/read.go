@@ -35,6 +35,11 @@ func (c *Catalog) ReadFrom(t Topic, offset record.Offset, maxBytes int, buffer f
 	if err != nil {
 		return nil, err
 	}
+	return beginAt(batches, offset, maxBytes)
+}
+
+// beginAt cuts the batches of a read so that they begin exactly at an offset and fit a limit. It reuses the slice.
+func beginAt(batches []record.Batch, offset record.Offset, maxBytes int) ([]record.Batch, error) {
 	if len(batches) == 0 || !batches[0].Has(offset) {
 		return nil, fmt.Errorf("read from %d: no batch has that offset", offset)
 	}
@@ -126,7 +131,7 @@ func (c *Catalog) read(t *Topic, offset record.Offset, maxBytes int, buffer func
 		return nil, c.OutOfRange(*t, offset)
 	}
 	err := c.withView(t, func(v *View) (err error) {
-		isInLog := t.PositionAfter > v.Packed && record.Position(offset) >= min(t.split, max(t.Floor, v.Packed))
+		isInLog := t.mayHaveInLog(v, offset)
 		if isInLog {
 			batches, err = fromLog(v)
 		}
@@ -137,6 +142,11 @@ func (c *Catalog) read(t *Topic, offset record.Offset, maxBytes int, buffer func
 		return err
 	})
 	return batches, err
+}
+
+// mayHaveInLog reports whether a read of an offset tries the log before the packs.
+func (t *Topic) mayHaveInLog(v *View, offset record.Offset) bool {
+	return t.PositionAfter > v.Packed && record.Position(offset) >= min(t.split, max(t.Floor, v.Packed))
 }
 
 func isOutOfRange(err error) bool {

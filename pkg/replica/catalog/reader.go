@@ -66,6 +66,27 @@ type PartitionBatch struct {
 	record.Batch
 	Partition   int
 	PartitionID uint64
+	// Only ReadWithFrames sets Frame. It then has the records, and the batch has none.
+	Frame *Frame
+}
+
+// IsHole replaces the method of record.Batch, which would take a frame for a hole.
+func (b PartitionBatch) IsHole() bool { return b.Frame == nil && b.Batch.IsHole() }
+
+// PositionOf returns the position of the record at an offset of b. Other topics' records may lie between those of a frame.
+func (b PartitionBatch) PositionOf(offset record.Offset) record.Position {
+	if b.Frame != nil {
+		return b.Frame.PositionOf(offset)
+	}
+	return b.Batch.PositionOf(offset)
+}
+
+// PositionAfter returns the position after the last record of b.
+func (b PartitionBatch) PositionAfter() record.Position {
+	if b.Frame != nil {
+		return b.Frame.PositionAfter()
+	}
+	return b.Batch.PositionAfter()
 }
 
 // Reader reads one partition or a whole topic in the order of positions, and follows the topic as it gets more partitions. It
@@ -159,6 +180,16 @@ func (r *Reader) LogEnd() record.Position { return r.logEnd }
 // Besides the errors above, it returns those of Catalog.Read, and ErrNotFound once the topic is deleted. After an error, Read
 // may be called again, and skips nothing. It keeps what it has read so far, so with pack.NoWait it gets further each time.
 func (r *Reader) Read(maxBytes int, buffer func(int) []byte) ([]PartitionBatch, error) {
+	return r.ReadWithFrames(maxBytes, NoFrames, buffer)
+}
+
+// ReadWithFrames is Read for a caller that knows PartitionBatch.Frame. It gets frames as from Catalog.ReadPieces, where the order
+// allows that: while only one partition has unread records, and otherwise if a frame has consecutive positions. A backward reader
+// gets none.
+func (r *Reader) ReadWithFrames(maxBytes int, frames FrameLimit, buffer func(int) []byte) ([]PartitionBatch, error) {
+	if !r.query.Backward {
+		r.merge.frames = frames
+	}
 	for {
 		if err := r.lookUp(); err != nil {
 			return nil, err
@@ -177,6 +208,10 @@ func (r *Reader) Read(maxBytes int, buffer func(int) []byte) ([]PartitionBatch, 
 		view := r.c.View()
 		if !view.CanShow(&r.view.Manifest) {
 			r.merge.emptyPool() // the pool may have a value whose erasure is forgotten by now
+			continue
+		}
+		if r.merge.hasOutdatedFrame(view) {
+			r.merge.emptyPool() // the next read decodes it, or finds that it is deleted
 			continue
 		}
 		return r.takePage(view, fillErr)
@@ -370,7 +405,7 @@ func (r *Reader) soleSource() *readPartition {
 
 // readDirectly reads a page from one partition into the caller's memory, without a copy.
 func (r *Reader) readDirectly(p *readPartition, maxBytes int, buffer func(int) []byte) ([]PartitionBatch, error) {
-	batches, err := r.c.ReadFrom(p.Topic, p.offset, maxBytes, buffer)
+	pieces, err := r.c.readPieces(r.merge.nextPieces(p.mergedPartition, maxBytes, buffer))
 	if err != nil {
 		return nil, r.explain(p.mergedPartition, err)
 	}
@@ -378,16 +413,22 @@ func (r *Reader) readDirectly(p *readPartition, maxBytes int, buffer func(int) [
 	if err != nil {
 		return nil, err
 	}
-	batches = p.clip(batches)
-	page := make([]PartitionBatch, 0, len(batches))
-	head := p.head
-	for _, b := range batches {
-		if !b.IsHole() {
-			page = append(page, PartitionBatch{b, p.number, p.ID})
-			head = r.merge.rankAt(b.PositionAfter())
+	page := make([]PartitionBatch, 0, max(len(pieces), len(pieces[0].Batches)))
+	for _, piece := range pieces {
+		if piece.Frame != nil {
+			page = append(page, PartitionBatch{piece.Frame.outline(), p.number, p.ID, piece.Frame})
+		}
+		for _, b := range piece.Batches {
+			if !b.IsHole() {
+				page = append(page, PartitionBatch{b, p.number, p.ID, nil})
+			}
 		}
 	}
-	r.merge.move(p.mergedPartition, batches[len(batches)-1].Next(), head)
+	head := p.head
+	if len(page) > 0 {
+		head = r.merge.rankAt(page[len(page)-1].PositionAfter())
+	}
+	r.merge.move(p.mergedPartition, pieces[len(pieces)-1].Next(), head)
 	r.finishPage(page, horizons)
 	return page, nil
 }
@@ -461,8 +502,10 @@ func (r *Reader) takePage(view *View, fillErr error) ([]PartitionBatch, error) {
 	}
 	page := make([]PartitionBatch, 0, r.merge.pool.Len())
 	for b, ok := r.merge.takeFinal(); ok; b, ok = r.merge.takeFinal() {
-		view.visibilityOf(&b.partition.Topic).Show(&b.Batch) // it may have been erased while it was in the pool
-		page = append(page, PartitionBatch{b.Batch, b.partition.number, b.partition.ID})
+		if b.frame == nil { // Read has checked the frames
+			view.visibilityOf(&b.partition.Topic).Show(&b.Batch) // it may have been erased while it was in the pool
+		}
+		page = append(page, PartitionBatch{b.Batch, b.partition.number, b.partition.ID, b.frame})
 	}
 	r.finishPage(page, horizons)
 	return page, nil
@@ -472,8 +515,10 @@ func (r *Reader) takePage(view *View, fillErr error) ([]PartitionBatch, error) {
 func (r *Reader) finishPage(page []PartitionBatch, horizonSum uint64) {
 	m := r.merge
 	reached := m.rankAt(r.position)
-	if len(page) > 0 {
-		_, reached = m.span(&page[len(page)-1].Batch)
+	if last := len(page) - 1; last >= 0 && m.isBackward {
+		reached = m.rankAt(page[last].Position)
+	} else if last >= 0 {
+		reached = m.rankAt(page[last].PositionAfter())
 	}
 	// No unread record lies before the frontier. A bookmark that has passed the gap is not disturbed by a floor within it.
 	end := m.rankAt(r.logEnd)

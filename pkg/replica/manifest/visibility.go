@@ -10,9 +10,10 @@ import (
 //
 // Files can hold more than a reader may see. For example, an erased value stays in its pack until the next purge. So all
 // code that takes records from files asks this type: reads by offset and by key, backups, mirrors, packing, and the tools for
-// a stopped node. It answers four questions:
+// a stopped node. It answers five questions:
 //
 //	what does a stored batch show?        Show, ShowAll, Hides and Includes
+//	may a frame leave undecoded?          ShowsAsStored
 //	where do readers stop?                End
 //	can an offset lack a record?          AllowsHoles and IsSparse
 //	are cached records still valid?       Version
@@ -27,6 +28,8 @@ type Visibility struct {
 	// These two are set only for a reader of older files. See InOlderFiles.
 	erasedEarlier Erasures
 	purged        *PurgedErasures
+
+	revivedBefore record.Offset // see WithRevived
 }
 
 // Partition is what Visibility needs to know of a partition's replicated state.
@@ -110,6 +113,38 @@ func (v Visibility) Hides(from, to record.Offset) bool {
 		return true
 	}
 	return len(v.erased.In(id, from, to)) > 0 || len(v.erasedEarlier.In(id, from, to)) > 0
+}
+
+// Frame is what an index says about the records of a compressed frame.
+type Frame struct {
+	Offsets  Range
+	Count    uint64          // of its records. It is less than its offsets if the frame has holes
+	Position record.Position // of its first record
+}
+
+// WithRevived returns v for a partition whose values below an offset may have lost their tombstones in other partitions. A
+// reader of the whole topic must look at the key of each of those values (K5).
+func (v Visibility) WithRevived(before record.Offset) Visibility {
+	v.revivedBefore = before
+	return v
+}
+
+// ShowsAsStored reports whether a reader that wants a range of offsets gets every record of a frame exactly as it is stored.
+// Only then may the frame leave the node undecoded, since its receiver can read all of it. In doubt it returns false, and the
+// reader gets the records from Show. So whatever Show or End learn to hide must make it return false too.
+func (v Visibility) ShowsAsStored(f Frame, wanted Range) bool {
+	from, to := f.Offsets.From, f.Offsets.To
+	switch {
+	case from < wanted.From || to > min(wanted.To, v.End()):
+		return false
+	case f.Position < v.partition.Floor: // its first records are deleted, or only a queue keeps them
+		return false
+	case f.Count != uint64(to-from): // the receiver numbers the records by counting them
+		return false
+	case from < max(v.partition.Nulls.End, v.revivedBefore): // only the records tell whether one is a null value, or revived
+		return false
+	}
+	return !v.Hides(from, to)
 }
 
 // Includes reports whether a record that an index lists exists for the reader. Indexes keep the entries of records that
