@@ -20,6 +20,7 @@ type Buffer struct {
 	// to the pool. buf is nil if nothing came from the disk.
 	buf    mem.Buffer
 	size   int // of the memory behind buf
+	extra  int // what Get has allocated besides
 	memory membudget.Reservation
 }
 
@@ -42,7 +43,8 @@ func (r *Buffer) reserveBriefly(ctx context.Context, size int) error {
 // Get returns n bytes with arbitrary content.
 func (r *Buffer) Get(n int) []byte {
 	if r.buf != nil {
-		return make([]byte, n) // a second allocation within one read, which is rare
+		r.extra += n
+		return make([]byte, n) // a second allocation within one read, as where frames and decoded records alternate
 	}
 	p := buffers.Pool.Get(max(n, buffers.MinPooled)) // so that short reads are pooled, too
 	b := (*p)[:n]
@@ -51,6 +53,9 @@ func (r *Buffer) Get(n int) []byte {
 	r.size = cap(b)
 	return b
 }
+
+// hold lowers the reservation to what a slow reader makes a stream hold: the memory of r, or else that of the records.
+func (r *Buffer) hold(v volume) { r.memory.Set(max(r.size+r.extra, v.memory)) }
 
 // frameOf returns a message of pieces that may point into r, and that have about size bytes. The transport counts a
 // queued message by its length, so a short one must not keep a large buffer.
@@ -67,6 +72,7 @@ func (r *Buffer) frameOf(pieces [][]byte, size int) *call.Frame {
 // Free returns the memory to the pool.
 func (r *Buffer) Free() {
 	r.memory.Release()
+	r.extra = 0
 	if r.buf != nil {
 		r.buf.Free()
 		r.buf = nil
@@ -79,6 +85,32 @@ func recordBytes(batches []record.Batch) (n int) {
 		n += len(b.Records)
 	}
 	return n
+}
+
+// volume is the size of what a read has returned.
+type volume struct {
+	memory int // as it is held and sent
+	// records is its size when it is decoded. Rate limits count that, so they do not depend on how records are stored.
+	records  int
+	inFrames int // the part of records that is compressed
+}
+
+// add counts decoded records, and a frame unless that is nil.
+func (v *volume) add(decodedBytes int, f *catalog.Frame) {
+	v.memory += decodedBytes
+	v.records += decodedBytes
+	if f != nil {
+		v.memory += f.Memory()
+		v.records += f.Size
+		v.inFrames += f.Size
+	}
+}
+
+func volumeOf(pieces []catalog.Piece) (v volume) {
+	for _, p := range pieces {
+		v.add(recordBytes(p.Batches), p.Frame)
+	}
+	return v
 }
 
 // Read returns batches of t, starting exactly at the given offset. Their total size stays within the limit, unless the

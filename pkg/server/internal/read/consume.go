@@ -1,10 +1,8 @@
 package read
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"slices"
 
 	"google.golang.org/grpc"
 
@@ -14,6 +12,7 @@ import (
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/dispatch"
 	"github.com/logd-io/logd/pkg/replica/pack"
 	"github.com/logd-io/logd/pkg/server/internal/call"
@@ -31,7 +30,6 @@ func (s *Service) logRead(by call.Caller, req *logv1.ConsumeRequest) readCall {
 	q.clean = record.CleanSince(req.CleanOffset)
 	q.withHoles = req.GetWithHoles()
 	q.withTimes = req.GetWithTimes()
-	q.withBatches = req.GetWithBatches()
 	return q
 }
 
@@ -46,8 +44,16 @@ func (s *Service) topicRead(by call.Caller, req *logv1.TopicConsumeRequest) (rea
 	q.clean = record.CleanSince(req.CleanOffset)
 	q.withHoles = req.GetWithHoles()
 	q.withTimes = req.GetWithTimes()
-	q.withBatches = req.GetWithBatches()
 	return q, err
+}
+
+// setBatching notes in which form the caller of a stream without a cursor takes many records.
+func (q *readCall) setBatching(req *logv1.TopicConsumeRequest) {
+	q.withBatches = req.GetWithBatches()
+	q.takesFrames = q.withBatches && req.GetWithCompressed()
+	if q.withBatches && req.GetWithLargeBatches() {
+		q.pace = new(burst.Pace)
+	}
 }
 
 func (q *readCall) timesOf(b record.Batch) record.Times {
@@ -95,10 +101,11 @@ func (s *Service) consumeOne(ctx context.Context, q *readCall) (*call.Frame, err
 	if err := by.Recheck(); err != nil {
 		return nil, err
 	}
-	batches, err := q.readForClient(ctx, &r, 1)
+	pieces, err := q.readForClient(ctx, &r, 1, catalog.NoFrames)
 	if err != nil {
 		return nil, err
 	}
+	batches := pieces[0].Batches
 	if batches[0].IsHole() {
 		return nil, apierr.Compacted{Topic: q.name, Offset: uint64(q.offset), Next: uint64(batches[0].Next())}
 	}
@@ -121,6 +128,7 @@ func (s *Service) StreamLog(stream grpc.ServerStream) error {
 	return s.StreamTopic(&logv1.TopicConsumeRequest{
 		Topic: record.DefaultTopic, Offset: req.GetOffset(), Linearizable: req.GetLinearizable(), CleanOffset: req.CleanOffset,
 		WithHoles: req.GetWithHoles(), WithTimes: req.GetWithTimes(), WithBatches: req.GetWithBatches(), AllPartitions: req.GetAllPartitions(),
+		WithCompressed: req.GetWithCompressed(), WithLargeBatches: req.GetWithLargeBatches(),
 	}, stream)
 }
 
@@ -130,6 +138,7 @@ func (s *Service) StreamTopic(req *logv1.TopicConsumeRequest, stream grpc.Server
 	if err != nil {
 		return err
 	}
+	q.setBatching(req)
 	_, namesPartition := record.ResolveTopic(req.GetTopic())
 	isNaive := !namesPartition && req.GetOffset() == 0 && !req.GetWithHoles() && req.CleanOffset == nil
 	if isNaive || req.GetAllPartitions() != nil {
@@ -145,7 +154,7 @@ func (s *Service) SendCursor(ctx context.Context, snd *call.Sender, h *dispatch.
 	q.clean = record.CleanSince(new(uint64(h.Clean)))
 	q.withHoles = req.GetWithHoles()
 	q.withTimes = req.GetWithTimes()
-	q.withBatches = req.GetWithBatches()
+	q.withBatches = req.GetWithBatches() // but no frames: a done token for each record would outweigh them
 	done := h.At
 	skipped := h.Skipped
 	appendDone := record.AppendDone
@@ -213,80 +222,27 @@ func (s *Service) sendExistingRecords(ctx context.Context, snd *call.Sender, q *
 	if _, err := q.by.Rates.WaitRead(ctx, q.by.Principal, 0); err != nil {
 		return err
 	}
+	out := recordWriter{snd: snd, call: q, respond: respond, gathered: burst.Builder{Account: membudget.From(ctx), Pace: q.pace}}
+	frames := q.frameLimit(&out.gathered)
 	var r Buffer
 	defer r.Free() // the responses hold copies
-	batches, err := pack.Await(ctx, pack.MaxWait, func() (batches []record.Batch, err error) {
+	pieces, err := pack.Await(ctx, pack.MaxWait, func() (pieces []catalog.Piece, err error) {
 		if err = r.Reserve(ctx, max(consumeBytes, q.largestPart())); err == nil {
-			batches, err = q.readForClient(ctx, &r, consumeBytes)
+			pieces, err = q.readForClient(ctx, &r, consumeBytes, frames)
 		}
 		if err != nil {
 			// Await may now wait for the bucket, and other streams need the memory meanwhile.
 			r.Free()
 		}
-		return batches, err
+		return pieces, err
 	})
 	if err != nil {
 		return err
 	}
-	q.by.Rates.ChargeStreamed(q.by.Principal, recordBytes(batches))
-	r.memory.Set(max(r.size, recordBytes(batches))) // what a slow reader makes the stream hold
-	// Advance before dropping the holes, or the stream would read a final hole forever.
-	q.offset = batches[len(batches)-1].Next()
-	if !q.withHoles {
-		batches = slices.DeleteFunc(batches, record.Batch.IsHole)
-	}
-	return q.sendRecords(ctx, snd, batches, respond)
-}
-
-// sendRecords sends records and holes in bursts.
-func (q *readCall) sendRecords(ctx context.Context, snd *call.Sender, batches []record.Batch, respond responder) error {
-	gathered := burst.Builder{Account: membudget.From(ctx)}
-	flush := func() error {
-		if err := gathered.Flush(ctx, snd.Send); err != nil {
-			return err
-		}
-		return context.Cause(ctx)
-	}
-	hasRoom := gathered.HasRoomFor
-	if q.withBatches {
-		hasRoom = gathered.HasRoomToJoin
-	}
-	makeSpace := func(size int) error {
-		if hasRoom(size) {
-			return nil
-		}
-		return flush()
-	}
-	for _, b := range batches {
-		if respond.beginBatch != nil {
-			respond.beginBatch(b)
-		}
-		if b.IsHole() {
-			size := record.MaxOffsetField + respond.extra
-			if err := makeSpace(size); err != nil {
-				return err
-			}
-			gathered.Add(size, func(to []byte) []byte { return respond.finish(record.AppendHoleResponse(to, b.Next()), b.Next()) })
-			continue
-		}
-		times := q.timesOf(b)
-		for off, records := b.First, b.Records; off < b.Next(); off++ {
-			rec, rest, err := record.Cut(records)
-			if err != nil {
-				flushErr := flush() // the records before the corrupt one are intact
-				return cmp.Or(flushErr, err)
-			}
-			size := times.ConsumeResponseSize(len(rec), off) + respond.extra
-			if err := makeSpace(size); err != nil {
-				return err
-			}
-			if q.withBatches {
-				gathered.Join(size, func(to []byte) []byte { return respond.finish(times.AppendBatchedRecord(to, rec, off), off+1) })
-			} else {
-				gathered.Add(size, func(to []byte) []byte { return respond.finish(times.AppendConsumeResponse(to, rec, off), off+1) })
-			}
-			records = rest
-		}
-	}
-	return flush()
+	size := volumeOf(pieces)
+	q.by.Rates.ChargeStreamed(q.by.Principal, size.records)
+	s.Metrics.count(size)
+	r.hold(size)
+	q.offset = pieces[len(pieces)-1].Next()
+	return out.send(ctx, pieces)
 }

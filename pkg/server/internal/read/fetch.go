@@ -13,6 +13,7 @@ import (
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/pack"
 	"github.com/logd-io/logd/pkg/server/internal/call"
 	"github.com/logd-io/logd/pkg/server/internal/progress"
@@ -107,24 +108,50 @@ func (s *Service) fetchOnce(ctx context.Context, f *fetchCall) (*call.Frame, err
 // nextFetchResponse returns a response with the batches from f.offset on, and moves f.offset past them. The callback
 // counts their size against the caller's rate limit.
 func (s *Service) nextFetchResponse(ctx context.Context, f *fetchCall, r *Buffer, count func(t *throttle.Throttle, principal string, n int)) (*call.Frame, error) {
-	batches, state, err := f.read(r, fetchBytes(f.req.GetMaxBytes()))
+	frames := catalog.NoFrames
+	if f.takesFrames {
+		frames = catalog.MaxFrameBytes // the proxy decodes what is too large for its clients
+	}
+	pieces, state, err := f.read(r, fetchBytes(f.req.GetMaxBytes()), frames)
 	if err != nil {
 		return nil, err
 	}
-	batches, err = f.withLargeAlone(ctx, batches)
+	pieces, err = f.withLargeAlone(ctx, pieces)
 	if err != nil {
 		return nil, err
 	}
 	if state.HasKeys && !f.withHoles {
-		// An older caller would take a tombstone for an empty value, and a hole for corruption.
-		batches = plainPrefix(batches)
-		if len(batches) == 0 {
+		// An older caller would take a tombstone for an empty value, and a hole for corruption. It gets no frames.
+		pieces[0].Batches = plainPrefix(pieces[0].Batches)
+		if len(pieces[0].Batches) == 0 {
 			return nil, RefuseOldReader(f.name, f.offset)
 		}
 	}
-	f.offset = batches[len(batches)-1].Next()
-	count(f.by.Rates, f.by.Principal, recordBytes(batches))
-	return r.frameOf(state.AddToFetch(f.response(batches)), recordBytes(batches)), nil
+	f.offset = pieces[len(pieces)-1].Next()
+	size := volumeOf(pieces)
+	count(f.by.Rates, f.by.Principal, size.records)
+	s.Metrics.count(size)
+	return r.frameOf(state.AddToFetch(f.responseOf(pieces)), size.memory), nil
+}
+
+// responseOf is response for batches and frames. Encoded messages that follow each other are one message, in which the last
+// value of a field counts. So each decoded piece is a response of its own, and an empty one follows a last frame.
+func (f *fetchCall) responseOf(pieces []catalog.Piece) [][]byte {
+	if len(pieces) == 1 && pieces[0].Frame == nil {
+		return f.response(pieces[0].Batches)
+	}
+	out := make([][]byte, 0, 2*len(pieces)+2)
+	for _, p := range pieces {
+		if p.Frame != nil {
+			out = append(out, fetchedFrameHead(p.Frame, f.positions), p.Frame.Data)
+		} else {
+			out = append(out, f.response(p.Batches)...)
+		}
+	}
+	if pieces[len(pieces)-1].Frame != nil {
+		out = append(out, f.response(nil)...) // the frames lie below the progress of the last lookup
+	}
+	return out
 }
 
 // response encodes a FetchResponse, with positions or offsets as the caller expects. Without batches it is a
@@ -169,6 +196,8 @@ func (s *Service) FetchStream(named bool) func(grpc.ServerStream) error {
 				return err
 			}
 		}
+		// A frame may have tombstones, which a caller without with_holes does not know.
+		f.takesFrames = f.req.GetWithCompressed() && f.withHoles
 		heartbeat := f.heartbeat()
 		waits := !named // for a named topic, send the first message at once, to report the topic's id
 		return s.followTopic(stream, &f.readCall, f.req.GetMinPosition(), progress.WaitOf(f.req.GetWaitMs()), func(ctx context.Context, snd *call.Sender) error {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/logd-io/logd/internal/rpc/largerecord"
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/catalog"
 )
 
 // largestPart returns the size of the largest part that the call may meet above 1 MiB, or 0.
@@ -15,16 +16,21 @@ func (q *readCall) largestPart() int { return q.s.Catalog.LargestPart(q.name) }
 // erased, but every proxy takes that.
 func isLarge(b record.Batch) bool { return b.Count == 1 && record.IsLarge(len(b.Records)) }
 
-// withLargeAlone returns the batches before the first large record, or else that record alone. It refuses a record for
-// which the proxy has no memory.
-func (q *readCall) withLargeAlone(ctx context.Context, batches []record.Batch) ([]record.Batch, error) {
-	switch i := slices.IndexFunc(batches, isLarge); {
-	case i < 0:
-		return batches, nil
-	case i > 0:
-		return batches[:i], nil
+// withLargeAlone returns what precedes the first large record, or else that record alone. It refuses a record for which the
+// proxy has no memory. No frame has a large record.
+func (q *readCall) withLargeAlone(ctx context.Context, pieces []catalog.Piece) ([]catalog.Piece, error) {
+	for n, p := range pieces {
+		switch i := slices.IndexFunc(p.Batches, isLarge); {
+		case i > 0:
+			return append(pieces[:n], catalog.Piece{Batches: p.Batches[:i]}), nil
+		case i == 0 && n > 0:
+			return pieces[:n], nil
+		case i == 0:
+			large := p.Batches[:1]
+			return []catalog.Piece{{Batches: large}}, largerecord.Check(largerecord.Limit(ctx), q.name, large[0].First, len(large[0].Records))
+		}
 	}
-	return batches[:1], largerecord.Check(largerecord.Limit(ctx), q.name, batches[0].First, len(batches[0].Records))
+	return pieces, nil
 }
 
 // checkLargePage refuses a page with a large record, unless the caller is a client, or a proxy with memory for the page.

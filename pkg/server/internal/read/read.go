@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/logd-io/logd/internal/rpc/burst"
 	"github.com/logd-io/logd/internal/rpc/recorderr"
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -37,6 +38,7 @@ type Service struct {
 	Catalog  *catalog.Catalog
 	Progress *progress.Tracker
 	Streams  *call.Supervisor
+	Metrics  *Metrics // may be nil
 
 	bucketWaits atomic.Uint64
 }
@@ -71,6 +73,9 @@ type readCall struct {
 	withHoles   bool // the caller wants to hear of holes
 	withTimes   bool // the caller wants each record's append time and due time
 	withBatches bool // the caller of a stream wants many records in each response
+	// takesFrames is true if the caller of a stream decompresses records itself.
+	takesFrames bool
+	pace        *burst.Pace // nil unless the caller of a stream takes large responses
 
 	clean record.CleanOffset // of a client; a proxy tracks those of its own clients
 	topic catalog.Topic      // as of the last lookup
@@ -318,7 +323,7 @@ const packWait = 5 * time.Second
 
 // awaitPack retries a read that lacks a pack, unless the caller tries another node. Even a ready follower may get a pack a moment
 // after its swap, and a plain client would fail on BEHIND.
-func awaitPack[T record.Offset | []record.Batch](ctx context.Context, q *readCall, read func() (T, error)) (T, error) {
+func awaitPack[T record.Offset | []record.Batch | []catalog.Piece](ctx context.Context, q *readCall, read func() (T, error)) (T, error) {
 	const pause = 50 * time.Millisecond
 	for waited := time.Duration(0); ; waited += pause {
 		got, err := read()
@@ -352,25 +357,27 @@ func awaitForProxy[T []byte | *call.Frame](ctx context.Context, q *readCall, rea
 	})
 }
 
-// read returns batches from q.offset on, as Buffer.Read does. It does not wait for the bucket, since r holds memory.
-func (q *readCall) read(r *Buffer, limit int) (batches []record.Batch, state record.CleanState, err error) {
-	state = q.s.Catalog.WithCleanState(&q.topic, func() { batches, err = r.Read(q.s.Catalog, q.topic.NoWait(), q.offset, limit) })
+// read returns records from q.offset on. It does not wait for the bucket, since r holds memory.
+func (q *readCall) read(r *Buffer, limit int, frames catalog.FrameLimit) (pieces []catalog.Piece, state record.CleanState, err error) {
+	state = q.s.Catalog.WithCleanState(&q.topic, func() {
+		pieces, err = q.s.Catalog.ReadPieces(q.topic.NoWait(), q.offset, limit, frames, r.Get)
+	})
 	if err == nil {
 		// If the topic has grown, these records may be later than those of their keys in a new partition.
 		err = q.by.CheckPartition()
 	}
-	return batches, state, err
+	return pieces, state, err
 }
 
 // readForClient is read for a caller that neither tries another node nor checks for missed tombstones.
-func (q *readCall) readForClient(ctx context.Context, r *Buffer, limit int) ([]record.Batch, error) {
-	return awaitPack(ctx, q, func() ([]record.Batch, error) {
-		batches, state, err := q.read(r, limit)
+func (q *readCall) readForClient(ctx context.Context, r *Buffer, limit int, frames catalog.FrameLimit) ([]catalog.Piece, error) {
+	return awaitPack(ctx, q, func() ([]catalog.Piece, error) {
+		pieces, state, err := q.read(r, limit, frames)
 		if err == nil && !q.clean.Admit(q.offset, state) {
 			// Compaction may have removed tombstones that this reader has not seen. It would keep deleted keys permanently.
 			return nil, apierr.TombstonesMissed{Topic: q.name, Offset: uint64(q.offset)}
 		}
-		return batches, err
+		return pieces, err
 	})
 }
 

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/logd-io/logd/internal/limits/membudget"
+	"github.com/logd-io/logd/internal/rpc/burst"
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/commitlog"
@@ -59,7 +60,7 @@ func (w *wholeStream) run(ctx context.Context) error {
 	if err := w.newReader(); err != nil {
 		return err
 	}
-	w.out.gathered.Account = membudget.From(ctx)
+	w.out.gathered = burst.Builder{Account: membudget.From(ctx), Pace: w.pace}
 	defer func() { w.out.gathered.Take().Free() }()
 	for ctx.Err() == nil {
 		changed := w.reader.Changed()
@@ -121,6 +122,7 @@ func (w *wholeStream) sendPage(ctx context.Context) (isAtEnd bool, _ error) {
 	if w.partitions > manyPartitions {
 		limit = largePageBytes
 	}
+	frames := w.frameLimit(&w.out.gathered)
 	var r Buffer
 	defer r.Free() // the responses hold copies
 	if mayRead {
@@ -131,7 +133,7 @@ func (w *wholeStream) sendPage(ctx context.Context) (isAtEnd bool, _ error) {
 	if !mayRead {
 		return false, w.out.sendHeartbeat(ctx)
 	}
-	page, err := w.reader.Read(limit, r.Get)
+	page, err := w.reader.ReadWithFrames(limit, frames, r.Get)
 	if err != nil {
 		return false, err
 	}
@@ -140,12 +142,13 @@ func (w *wholeStream) sendPage(ctx context.Context) (isAtEnd bool, _ error) {
 		return false, err
 	}
 	w.hasCaughtUp = false
-	size := 0
+	var size volume
 	for i := range page {
-		size += len(page[i].Records)
+		size.add(len(page[i].Records), page[i].Frame)
 	}
-	w.by.Rates.ChargeStreamed(w.by.Principal, size)
-	r.memory.Set(max(r.size, size)) // what a slow reader makes the stream hold
+	w.by.Rates.ChargeStreamed(w.by.Principal, size.records)
+	w.s.Metrics.count(size)
+	r.hold(size)
 	if id, count := w.reader.Partitions(); count != w.partitions {
 		w.partitions = count
 		w.idle.Set(count * partitionBytes) // a growth does not end a running stream
@@ -177,10 +180,15 @@ func (w *wholeStream) sendBatches(ctx context.Context, page []catalog.PartitionB
 		check = w.s.Catalog.CheckRevivedBackward
 	}
 	for i := range page {
-		if err := check(page[i].PartitionID, &page[i].Batch); err != nil {
-			return w.stopBefore(ctx, page, i, err)
+		var err error
+		if page[i].Frame != nil { // the reader decodes whatever may be revived
+			err = w.out.addFrame(ctx, page, i)
+		} else if refusal := check(page[i].PartitionID, &page[i].Batch); refusal != nil {
+			return w.stopBefore(ctx, page, i, refusal)
+		} else {
+			err = w.out.addBatch(ctx, page, i, page[i].First, page[i].Next())
 		}
-		if err := w.out.addBatch(ctx, page, i, page[i].First, page[i].Next()); err != nil {
+		if err != nil {
 			return err
 		}
 		w.stuckSince = time.Time{}

@@ -72,7 +72,7 @@ func (s *Service) fetchWhole(stream grpc.ServerStream, f *fetchCall) error {
 	q.offset = record.Offset(req.GetOffset())
 	q.clean = record.CleanSince(req.CleanOffset)
 	q.withTimes = req.GetWithTimes()
-	q.withBatches = req.GetWithBatches()
+	q.setBatching(&req)
 	return s.Streams.ServeRead(q.by.ForAllPartitions().WrapStream(stream), func(ctx context.Context, snd *call.Sender) error {
 		if _, err := s.Progress.AwaitPosition(ctx, record.Position(f.req.GetMinPosition()), progress.WaitOf(f.req.GetWaitMs())); err != nil {
 			return err

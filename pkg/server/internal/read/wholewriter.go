@@ -44,8 +44,9 @@ type wholeWriter struct {
 	page      []catalog.PartitionBatch
 	batch     int
 	offset    record.Offset
-	isJoining bool   // the response of that record can take more records, and lacks its other fields
-	bookmark  []byte // after the last response, once it is made; empty: unchanged since the last burst
+	frames    frameTally // of that record's response
+	isJoining bool       // the response of that record can take more records, and lacks its other fields
+	bookmark  []byte     // after the last response, once it is made; empty: unchanged since the last burst
 }
 
 func (o *wholeWriter) isForProxy() bool { return o.call.failsOver }
@@ -81,7 +82,7 @@ func (o *wholeWriter) addBatch(ctx context.Context, page []catalog.PartitionBatc
 			return refusal
 		}
 	}
-	if o.isJoining && o.page[o.batch].Partition != b.Partition {
+	if o.isJoining && (o.page[o.batch].Partition != b.Partition || !o.frames.isEmpty()) {
 		o.endResponse()
 	}
 	var held [][]byte // a batch can be cut only from its start
@@ -132,6 +133,28 @@ func (o *wholeWriter) addRecord(ctx context.Context, page []catalog.PartitionBat
 	return nil
 }
 
+// addFrame adds page[i], which is a frame.
+func (o *wholeWriter) addFrame(ctx context.Context, page []catalog.PartitionBatch, i int) error {
+	b := &page[i]
+	if o.isJoining && (o.page[o.batch].Partition != b.Partition || !o.frames.canJoin(b.Frame)) {
+		o.endResponse()
+	}
+	head := consumedFrameHead(b.Frame)
+	size := len(head) + len(b.Frame.Data) + maxOwnFields
+	if !o.gathered.HasRoomToJoin(size) {
+		if err := o.flush(ctx); err != nil {
+			return err
+		}
+	}
+	o.page = page
+	o.batch = i
+	o.offset = b.Next() - 1
+	o.gathered.Join(size, func(to []byte) []byte { return append(append(to, head...), b.Frame.Data...) })
+	o.frames.add(b.Frame)
+	o.isJoining = true
+	return nil
+}
+
 // appendOwnFields completes the response of the last record.
 func (o *wholeWriter) appendOwnFields(to []byte) []byte {
 	to = appendNumber(to, responsePartition, uint64(o.page[o.batch].Partition))
@@ -152,6 +175,7 @@ func (o *wholeWriter) endResponse() {
 		o.gathered.Join(maxOwnFields, o.appendOwnFields)
 		o.gathered.EndJoin()
 		o.isJoining = false
+		o.frames = frameTally{}
 	}
 }
 
