@@ -62,6 +62,9 @@ type Topic struct {
 	// How long compaction spares a record. A shorter lag needs the leader and a majority.
 	// 0: keep the current lag.
 	CompactionLag time.Duration `hcl:"compaction_lag,optional" reload:"yes"`
+	// "zstd" lets the leader compress large batches before it replicates them, and "none" ends that. The leader's block
+	// decides, without a majority. It needs format 5. Empty: keep the current setting.
+	Compression string `hcl:"compression,optional" reload:"yes"`
 }
 
 func (v *validator) topics(t Topics, declared []Topic) {
@@ -99,6 +102,9 @@ func (v *validator) topics(t Topics, declared []Topic) {
 		}
 		if d.CompactionLag != 0 {
 			checkRange(v, path+".compaction_lag", d.CompactionLag, time.Second, maxAge)
+		}
+		if _, err := record.ParseCompression(d.Compression); d.Compression != "" && err != nil {
+			v.add(path+".compression", `%.40q: write "zstd" or "none", or leave it out`, d.Compression)
 		}
 		v.appendOnly(path+".append_only", d)
 		v.partitions(path, d)

@@ -77,12 +77,13 @@ func topicCreateCommand() cli.Command {
 		Args:     "<name>",
 		Long: `Creates a topic, and fails if it exists. A name has 1 to 249 of A-Z a-z 0-9 . _ -
 Write -- before one that begins with a dash. -address is a proxy or any node. Any setting but
--partitions needs the same permission as 'logd topic set'.`,
+-partitions and -compression needs the same permission as 'logd topic set'.`,
 		Examples: `topic create orders
 topic create -partitions 6 views
 topic create -retain-age 7d events
 topic create -append-only -retain-age 2557d audit
 topic create -retain-size 50GiB clicks
+topic create -compression zstd logs
 topic create -keys history accounts
 topic create -keys newest -tombstone-age 7d prices`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
@@ -97,7 +98,7 @@ topic create -keys newest -tombstone-age 7d prices`,
 func topicSetCommand() cli.Command {
 	return cli.Command{
 		Name:     "topic set",
-		Synopsis: "Change a topic's retention, keys or partitions",
+		Synopsis: "Change a topic's retention, keys, partitions or compression",
 		Args:     "<topic>",
 		Long: `Changes the settings that you name, and leaves the others. A shorter period or a smaller size
 deletes records permanently. On a terminal, the command asks before it sets a size that the
@@ -109,6 +110,8 @@ permanently deletes all but the newest record of each key.
 
 -partitions adds empty partitions, permanently, so the command asks first. Calls by offset must
 then name one, like orders:0. All have the same settings, and a size applies to each.
+
+-compression zstd speeds up bulk writes of records that compress well. It applies to new records.
 
 With -append-only, the topic refuses deletions, trims, a size, -keys newest, and a first or
 shorter period. -append-only=false ends that, and must be the only setting of its command.
@@ -238,7 +241,8 @@ func (c topicCall) describe(ctx context.Context, args []string) error {
 
 func (c topicCall) set(ctx context.Context, args []string, s client.TopicSettings, ask bool) error {
 	if s == (client.TopicSettings{}) {
-		return cli.Usagef("give the setting to change: -retain-age, -retain-size, -keep-unfinished, -keys, -tombstone-age, -compaction-lag, -partitions or -append-only")
+		return cli.Usagef("give the setting to change: -retain-age, -retain-size, -keep-unfinished, -keys, -tombstone-age, -compaction-lag, " +
+			"-partitions, -compression or -append-only")
 	}
 	if ask {
 		if err := c.confirmLosses(ctx, args, s); err != nil {

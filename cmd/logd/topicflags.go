@@ -30,6 +30,7 @@ func topicSettingsFlags(fs *flag.FlagSet, isNew bool) *client.TopicSettings {
 	fs.BoolFunc("append-only", "let records leave only by -retain-age or an erasure, and name the writer of each", parseInto(&s.AppendOnly, strconv.ParseBool))
 	fs.Func("compaction-lag", usage("`duration` for which compaction spares a record"), parseInto(&s.CompactionLag, syntax.ParseDuration))
 	fs.Func("partitions", "`number` of partitions, from 1 to 1000; it can only grow", parseInto(&s.Partitions, parsePartitions))
+	fs.Func("compression", "`zstd|none`: whether the leader compresses large batches before it replicates them", parseInto(&s.Compression, parseCompression))
 	return s
 }
 
@@ -47,6 +48,14 @@ func parseKeyMode(text string) (logv1.KeyMode, error) {
 		return 0, errors.New("write history (keep every record of a key) or newest (keep only the newest); a topic never loses its keys")
 	}
 	return logv1.KeyMode(mode), nil
+}
+
+func parseCompression(text string) (logv1.Compression, error) {
+	compression, err := record.ParseCompression(text)
+	if err != nil {
+		return 0, errors.New("write zstd or none")
+	}
+	return logv1.Compression(compression), nil
 }
 
 func parseInto[T any](optional **T, parse func(string) (T, error)) func(string) error {

@@ -32,7 +32,8 @@ func (r *upgradeResult) affectedText() string {
 		return ""
 	}
 	var text strings.Builder
-	fmt.Fprintf(&text, "These settings had no effect so far. In format %d they decide which records Kafka's producers may write:\n", r.Format)
+	fmt.Fprintf(&text, "These settings had no effect so far. In format %d they apply.\n"+
+		"All but compression.type decide which records Kafka's producers may write:\n", r.Format)
 	for _, t := range r.AffectedTopics {
 		fmt.Fprintf(&text, "  %s: %s\n", t.Name, strings.Join(t.Settings, " "))
 	}

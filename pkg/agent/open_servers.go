@@ -63,6 +63,7 @@ func (a *Agent) openServer() (err error) {
 		Log:                  a.replica.Log(),
 		Readers:              a.readers,
 		DeclaredTopic:        a.policy.Topic,
+		DeclaredZeros:        a.policy.Zeros,
 		Promises:             a.joiner.Bootstrap,
 		Keyring:              a.keyring,
 		TLS:                  a.tls,

@@ -107,6 +107,9 @@ type Config struct {
 	// DeclaredTopic returns the properties that this node's configuration sets for a topic. ok is false if the
 	// configuration has no block for that topic. Nil: there are no topic blocks.
 	DeclaredTopic func(topic string) (c record.TopicConfig, ok bool)
+	// DeclaredZeros returns the properties that a topic's block sets to their zero values. The block leaves the other zeros of
+	// DeclaredTopic alone. Nil: there are none.
+	DeclaredZeros func(topic string) record.TopicFields
 
 	// Addresses returns the host:port of a node's RPC listener, or "" if it is unknown.
 	Addresses func(id string) string
@@ -183,6 +186,9 @@ func (c *Config) setDefaults() {
 	}
 	if c.DeclaredTopic == nil {
 		c.DeclaredTopic = func(string) (record.TopicConfig, bool) { return record.TopicConfig{}, false }
+	}
+	if c.DeclaredZeros == nil {
+		c.DeclaredZeros = func(string) record.TopicFields { return 0 }
 	}
 }
 

@@ -41,7 +41,10 @@ func routes(cfg *Config, streams *call.Supervisor, tracker *progress.Tracker, er
 		NodeID: cfg.NodeID, Replica: rep, Catalog: catalog, Progress: tracker, Streams: streams, Errors: errs,
 		Clock: now, Retention: cfg.Retention, SendCursor: reads.SendCursor, ConnectionAge: cfg.ConnectionAge, AgeGrace: ageGrace,
 	}
-	managing := &topics.Service{Replica: rep, Catalog: catalog, Progress: tracker, DeclaredTopic: cfg.DeclaredTopic, Retention: cfg.Retention, Clock: now}
+	managing := &topics.Service{
+		Replica: rep, Catalog: catalog, Progress: tracker, DeclaredTopic: cfg.DeclaredTopic, DeclaredZeros: cfg.DeclaredZeros,
+		Retention: cfg.Retention, Clock: now,
+	}
 	backups := &backup.Service{View: rep.View, Catalog: catalog, Progress: tracker, Streams: streams}
 	mirrors := &mirror.Service{
 		Replica: rep, Log: cfg.Log, Catalog: catalog, Progress: tracker, Streams: streams, Address: cfg.address, Clock: now, Logger: cfg.Logger,

@@ -22,6 +22,7 @@ type Properties struct {
 	AppendOnly     bool    `json:"append_only,omitempty"`
 	Partitions     uint32  `json:"partitions,omitempty"`
 	CompactionLag  float64 `json:"compaction_lag_seconds,omitempty"`
+	Compression    string  `json:"compression,omitempty"`
 }
 
 // New converts c.
@@ -33,6 +34,9 @@ func New(c record.TopicConfig) Properties {
 	if c.Keys != record.NoKeys {
 		out.Keys = c.Keys.String()
 		out.TombstoneAge = c.EffectiveTombstoneAge().Seconds()
+	}
+	if c.Compression != record.NoCompression {
+		out.Compression = c.Compression.String()
 	}
 	return out
 }
@@ -75,6 +79,9 @@ func (c Properties) Facts() []cli.Fact {
 	}
 	if c.Partitions > 0 {
 		facts = append(facts, cli.Fact{Name: "Partitions", Value: fmt.Sprint(c.Partitions)})
+	}
+	if c.Compression != "" {
+		facts = append(facts, cli.Fact{Name: "Compression", Value: c.Compression})
 	}
 	return facts
 }

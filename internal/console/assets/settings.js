@@ -11,6 +11,8 @@ import {consumersOf, recordsOf, topicHeading} from './topics.js';
 
 const keyModes = [['', 'Not indexed'], ['history', 'History: keep every record of a key'], ['newest', 'Newest: keep only the newest of a key']];
 
+const compressions = [['none', 'None: only later, in the background'], ['zstd', 'zstd: before the records are replicated']];
+
 const retentionFields = (t) => [
   field('Retention period', 'retain_age', {value: exactDuration(1000 * t.retain_seconds), hint: 'Like 12h, 30d or 7y. Without a period, a size or keys, the cluster’s retention applies.'}),
   field('Retention size', 'retain_size', {value: exactSize(t.retain_bytes), hint: 'Like 512MiB or 10GiB. Beyond it, the oldest records are deleted.'}),
@@ -30,6 +32,7 @@ const settingsFields = (t) => [
   field('Tombstone age', 'tombstone_age', {value: exactDuration(1000 * t.tombstone_seconds), hint: 'With keys: how long readers have to see a deletion. By default 1d.'}),
   field('Compaction lag', 'compaction_lag', {value: exactDuration(1000 * t.compaction_lag_seconds), hint: 'With keys: how long compaction spares a record.'}),
   !t.append_only && field('Partitions', 'partitions', {value: t.partitions, placeholder: 1, hint: 'Up to 1000, and never fewer again. All have the same settings.'}),
+  field('Compression', 'compression', {value: t.compression ?? 'none', options: compressions, hint: 'zstd speeds up bulk writes of records that compress well, such as JSON.'}),
 ];
 
 const appendOnlyMeaning = 'Records leave only by the topic’s own retention period or by an erasure, and each new one names its writer.';
@@ -137,6 +140,7 @@ async function save({topic, path}, values, changes) {
     go(path);
     return `Saved the settings of ${topic}.`;
   };
+  if (Object.keys(changes).join() === 'compression') return announce(await send()); // it deletes nothing
   const t = await describeTopic(topic), isSet = (text) => /[1-9]/.test(text ?? '');
   const preview = await get(`topics/${topic}/preview`, changes).catch((error) => {
     if (error.status !== 501) throw error; // an older leader cannot count

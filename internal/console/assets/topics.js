@@ -27,6 +27,8 @@ const keysOf = ({keys, indexing}) => keys && badge(`keys: ${keys}${indexing ? ',
 
 const appendOnlyOf = ({append_only: isAppendOnly, append_only_from: from}) => isAppendOnly && badge(`append-only${from ? ` from offset ${from}` : ''}`, 'good');
 
+const compressionOf = ({compression}) => compression && badge(compression);
+
 const partitionsOf = ({partitions}) => partitions && badge(count(partitions, 'partition'));
 
 // partitionSelect leads to the same tab of another partition. It drops the query, whose offsets belong to this one.
@@ -106,7 +108,7 @@ export function topicHeading({topic, path: viewPath, signal}, tab) {
       const t = await describeTopic(topic, signal);
       patch(bar, tabsOf(t));
       patch(choice, partitionSelect(t, viewPath));
-      patch(summary, keysOf(t), appendOnlyOf(t), [offsetsOf(t), size(t.bytes), `Retention: ${retentionOf(t)}`, `Rate: ${rateOf(t)}`].map((text) => h('span', text)));
+      patch(summary, keysOf(t), appendOnlyOf(t), compressionOf(t), [offsetsOf(t), size(t.bytes), `Retention: ${retentionOf(t)}`, `Rate: ${rateOf(t)}`].map((text) => h('span', text)));
     } catch (error) {
       patch(summary); // the view below reports the error
       return error.status !== 403;

@@ -133,6 +133,9 @@ func (t *Topics) row(topic Topic, now time.Time, previous *listing) Row {
 	if topic.Config.IsPartitioned() {
 		name += fmt.Sprintf(" (sum of %d partitions)", topic.Config.Partitions)
 	}
+	if topic.Config.Compression != record.NoCompression {
+		name += " (" + topic.Config.Compression.String() + ")"
+	}
 	return Row{Key: topic.Name, Cells: []Cell{
 		{Text: name}, {Text: written}, {Text: rate}, {Text: lowest}, {Text: strconv.FormatUint(topic.Next, 10)},
 		{Text: size}, {Text: held}, {Text: ownRetention(topic.Config)},

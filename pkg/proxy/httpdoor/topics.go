@@ -41,6 +41,7 @@ type topicJSON struct {
 	AppendOnlyFrom *uint64   `json:"append_only_from,omitempty"`
 	Partitions     uint32    `json:"partitions,omitempty"`
 	CompactionLag  uint64    `json:"compaction_lag_seconds,omitempty"`
+	Compression    string    `json:"compression,omitempty"`
 }
 
 func topicToJSON(t *logv1.Topic) topicJSON {
@@ -49,6 +50,10 @@ func topicToJSON(t *logv1.Topic) topicJSON {
 	if mode := record.KeyMode(t.GetKeys()); mode != record.NoKeys {
 		keys = mode.String()
 	}
+	var compression string
+	if c := record.Compression(t.GetCompression()); c != record.NoCompression {
+		compression = c.String()
+	}
 	var appendOnlyFrom *uint64
 	if t.GetAppendOnly() {
 		appendOnlyFrom = new(t.GetAppendOnlyFrom())
@@ -56,7 +61,7 @@ func topicToJSON(t *logv1.Topic) topicJSON {
 	return topicJSON{
 		offsets, t.GetBytes(), t.GetStoredBytes(), t.GetHeldBytes(), timeOf(t.GetLastWrite()),
 		t.GetRetainSeconds(), t.GetRetainBytes(), t.GetKeepUnfinished(), t.GetPinnedJobs(), keys, t.GetTombstoneSeconds(), t.GetIndexing(),
-		t.GetCursors(), t.GetQueues(), t.GetAppendOnly(), appendOnlyFrom, t.GetPartitions(), t.GetCompactionLagSeconds(),
+		t.GetCursors(), t.GetQueues(), t.GetAppendOnly(), appendOnlyFrom, t.GetPartitions(), t.GetCompactionLagSeconds(), compression,
 	}
 }
 
@@ -163,5 +168,9 @@ func (topicHandler) settings(x *exchange) *logv1.SetTopicRequest {
 		}),
 		TombstoneSeconds: x.params.seconds("tombstone_age", "a day"), AppendOnly: x.params.flag("append_only"),
 		Partitions: x.params.count("partitions"), CompactionLagSeconds: x.params.seconds("compaction_lag", "none"),
+		Compression: param(&x.params, "compression", "zstd or none", func(text string) (logv1.Compression, error) {
+			compression, err := record.ParseCompression(text)
+			return logv1.Compression(compression), err
+		}),
 	}
 }

@@ -137,6 +137,7 @@ func TestANativeChangeRemovesThePairsThatItContradicts(t *testing.T) {
 
 func TestEveryDescribedSettingCanBeWrittenBack(t *testing.T) {
 	topic := Topic{Config: native{Keys: newest, RetainAge: time.Hour, RetainSize: 5, TombstoneAge: time.Minute, CompactionLag: time.Second}}
+	topic.Config.Compression = record.Zstd
 	var edits []Edit
 	for _, s := range topic.Describe(time.Hour, 0) {
 		edits = append(edits, Edit{Name: s.Name, Value: s.Value})
@@ -176,7 +177,8 @@ func TestRandomCallsKeepBothKindsOfSettingsInStep(t *testing.T) {
 		var topic Topic
 		for range 10 {
 			edits := editsOf(pick(retentionMs, retentionBytes, tombstoneMs, minCompactionMs) + pick("", "=-1", "=0", "=1500", "=3600000", "="+maxLong) +
-				";" + pick(cleanupPolicy+pick("", "=compact", "=delete", "+=delete", "-=compact"), "segment.ms=1", FactorSetting+pick("", "=2")))
+				";" + pick(cleanupPolicy+pick("", "=compact", "=delete", "+=delete", "-=compact"), "segment.ms=1", FactorSetting+pick("", "=2"),
+					compressionType+pick("", "=zstd", "=lz4")))
 			switch rng.IntN(3) {
 			case 0:
 				topic, _ = topic.Alter(edits)
@@ -184,10 +186,12 @@ func TestRandomCallsKeepBothKindsOfSettingsInStep(t *testing.T) {
 				topic, _ = topic.Replace(edits)
 			default:
 				update := native{RetainAge: hours(), RetainSize: rng.Int64N(3), Keys: history + record.KeyMode(rng.IntN(2)), TombstoneAge: hours(), CompactionLag: hours()}
-				to := topic.Config.With(update, 1<<rng.IntN(8))
+				update.Compression = record.Compression(rng.IntN(2))
+				to := topic.Config.With(update, 1<<rng.IntN(9))
 				topic = Topic{to, FollowWithFactor(topic.Pairs, topic.Config, to)}
 			}
 			requireSound(t, topic)
+			requireCompressionShown(t, topic)
 			unrelated, err := topic.Alter(editsOf("flush.ms=1"))
 			require.NoError(t, err)
 			require.Equal(t, topic.Config, unrelated.Config)

@@ -22,6 +22,7 @@ const (
 
 var errAppendOnlyNotAgreed = errors.New("no majority of voters has append_only for this topic")
 
+// topicConfig returns those settings of a block on which the voters must agree. That is all but compression.
 func topicConfig(d config.Topic) record.TopicConfig {
 	keys, _ := record.ParseKeyMode(d.Keys) // it is valid or empty
 	return record.TopicConfig{
@@ -66,7 +67,9 @@ func (p *Policy) Topic(name string) (record.TopicConfig, bool) {
 	for _, d := range p.Settings().Declared {
 		if d.Name == record.BaseTopic(name) {
 			d.Partitions = 0 // it is a minimum, so no growth conflicts with it
-			return topicConfig(d), true
+			c := topicConfig(d)
+			c.Compression, _ = compressionOf(d)
+			return c, true
 		}
 	}
 	return record.TopicConfig{}, false
@@ -100,7 +103,8 @@ func (p *Policy) ApplyBlock(ctx context.Context, d config.Topic, agreed record.T
 		rest.Keys = ""
 		agreed.Keys = record.NoKeys
 	}
-	return p.notePause(d, cmp.Or(p.configure(ctx, rest, agreed), growthErr))
+	err := p.notePause(d, cmp.Or(p.configure(ctx, rest, agreed), growthErr))
+	return cmp.Or(err, p.setCompression(ctx, d))
 }
 
 // notePause adds to the error of a block that it holds up retention.

@@ -6,7 +6,8 @@ import "github.com/logd-io/logd/pkg/record"
 func (s *Service) checkBlock(name string, config record.TopicConfig, fields record.TopicFields) error {
 	declared, _ := s.DeclaredTopic(name)
 	fields &^= record.SetsPartitions // a block's count is a minimum
-	if undone := fields & declared.NonZero() & declared.Diff(config); undone != 0 {
+	fixed := declared.NonZero() | s.DeclaredZeros(name)
+	if undone := fields & fixed & declared.Diff(config); undone != 0 {
 		return declaredTopicError(name, "change "+undone.String()+" in it")
 	}
 	return nil

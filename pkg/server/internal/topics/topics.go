@@ -44,6 +44,8 @@ type Service struct {
 	Progress *progress.Tracker
 	// DeclaredTopic looks up a topic's block in this node's configuration.
 	DeclaredTopic func(topic string) (c record.TopicConfig, ok bool)
+	// DeclaredZeros returns the properties that this block sets to their zero values.
+	DeclaredZeros func(topic string) record.TopicFields
 	// Retention returns this node's settings for the cluster's retention.
 	Retention func() *nodev1.Retention
 	Clock     func() time.Time

@@ -1,0 +1,41 @@
+package backup
+
+import (
+	"bytes"
+	"math"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/client"
+	"github.com/logd-io/logd/pkg/devcluster"
+	"github.com/logd-io/logd/pkg/devcluster/clustertest"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/export"
+)
+
+func TestVersion5SavesCompressionAndOlderOnesGoOnWithoutIt(t *testing.T) {
+	t.Parallel()
+	ctx := t.Context()
+	log := clustertest.Dial(t, clustertest.Start(t, func(o *devcluster.Options) {
+		o.Nodes = 1
+		o.Heartbeat = 0
+	}))
+	_, err := log.Topic("events").CreateWith(ctx, client.TopicSettings{Compression: new(client.Zstd)})
+	require.NoError(t, err)
+
+	for _, version := range []uint32{0, export.VersionJobs, export.VersionExtended} {
+		_, err = nodev1.NewNodeClient(log.Conn()).PlanBackup(ctx, &nodev1.PlanBackupRequest{ExportVersion: version})
+		require.NoError(t, err, version)
+	}
+
+	var file bytes.Buffer
+	_, err = Write(ctx, log, &file, Options{Topic: "events", To: math.MaxUint64, Timeout: time.Minute, Progress: func(uint64) {}})
+	require.NoError(t, err)
+	restored := restoreAndExport(t, file.Bytes(), "events")
+	require.Equal(t, record.Zstd, restored.Topics[0].Config.Compression)
+	require.Equal(t, entry.Format5, restored.Format())
+}
