@@ -249,7 +249,8 @@ func TestSystemPrometheusSeesTheCluster(t *testing.T) {
 }
 
 // slowMachineAlerts are alerts that are allowed to be pending on a machine that is busy with other tests.
-var slowMachineAlerts = []string{"LogdSyncSlow", "LogdGossipUnhealthy", "LogproxyHolds", "LogdLeaderFlaps"}
+// LogdDiskLowSoon extrapolates the free space of a disk that those tests and the compiler's cache fill too.
+var slowMachineAlerts = []string{"LogdSyncSlow", "LogdGossipUnhealthy", "LogproxyHolds", "LogdLeaderFlaps", "LogdDiskLowSoon"}
 
 // rules is the access policy. It lets the nodes join, the proxy's clients do everything, and the harness observe.
 const rules = `p, nodes, *, join
