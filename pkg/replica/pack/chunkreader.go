@@ -3,6 +3,7 @@ package pack
 import (
 	"sync"
 
+	"github.com/logd-io/logd/internal/compressed"
 	"github.com/logd-io/logd/pkg/replica/manifest"
 )
 
@@ -51,7 +52,7 @@ func (r *chunkReader) read(k *Chunk, maxBytes int) ([]Batch, error) {
 	if isPopular {
 		return r.s.cachedChunk(r.run, k)
 	}
-	size := int(k.Raw) + decoderSlack
+	size := int(k.Raw) + compressed.Slack
 	if r.memory == nil {
 		r.memory = r.buffer(size + r.bytesAfter(k, maxBytes))
 	}

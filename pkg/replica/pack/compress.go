@@ -1,8 +1,6 @@
 package pack
 
 import (
-	"github.com/klauspost/compress/zstd"
-
 	"github.com/logd-io/logd/internal/compressed"
 	"github.com/logd-io/logd/pkg/replica/manifest"
 )
@@ -17,38 +15,19 @@ type outputChunk struct {
 	reused  *manifest.File // the pack in which it stays, or nil
 }
 
-// newEncoder returns an encoder whose frames do not depend on its earlier ones.
-func newEncoder() (*zstd.Encoder, error) {
-	return zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithAllLitEntropyCompression(true),
-		zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(256<<10), zstd.WithLowerEncoderMem(true))
-}
-
 // maxStored returns a size that a chunk of that many bytes cannot exceed once it is compressed, even if it is split.
 func maxStored(raw int64) int64 {
 	return int64(guardBytes + compressed.MaxBytes(0) + compressed.MaxBytes(int(raw)))
 }
 
-// takeEncoder returns an encoder, which the caller puts back into w.encoders.
-func (w *writer) takeEncoder() *zstd.Encoder {
-	encoder, ok := w.encoders.Get().(*zstd.Encoder)
-	if !ok {
-		encoder, _ = newEncoder() // only wrong options fail, and newWriter has tried them
-	}
-	return encoder
-}
-
 // compress returns the frame of w.raw, which is valid until the next call.
 func (w *writer) compress() ([]byte, Frame) {
-	encoder := w.takeEncoder()
-	defer w.encoders.Put(encoder)
-	w.stored = encoder.EncodeAll(w.raw, w.stored[:0])
+	w.stored = compressed.Append(w.stored[:0], w.raw)
 	return w.stored, Frame{Stored: int64(len(w.stored)), Raw: int64(len(w.raw))}
 }
 
 // compressGroup gives the sealed chunks their frames. It is safe for concurrent use.
 func (w *writer) compressGroup(g *group[outputChunk]) {
-	encoder := w.takeEncoder()
-	defer w.encoders.Put(encoder)
 	for i := range g.items {
 		k := &g.items[i]
 		if k.raw == nil {
@@ -59,9 +38,9 @@ func (w *writer) compressGroup(g *group[outputChunk]) {
 		}
 		begin := len(g.out)
 		if w.SplitsChunks && !k.hasHole && isWorthSplitting(k.Count, int(k.recordBytes())) {
-			g.out = k.appendSplit(g.out, encoder)
+			g.out = k.appendSplit(g.out)
 		} else {
-			g.out = encoder.EncodeAll(k.raw, g.out)
+			g.out = compressed.Append(g.out, k.raw)
 		}
 		k.frame = g.out[begin:]
 		k.Stored = int64(len(k.frame))
@@ -77,15 +56,15 @@ func (k *outputChunk) times() Summary {
 }
 
 // appendSplit appends the guard and the two frames of a split chunk, and sets k.Prefix.
-func (k *outputChunk) appendSplit(dst []byte, encoder *zstd.Encoder) []byte {
+func (k *outputChunk) appendSplit(dst []byte) []byte {
 	begin := len(dst)
 	dst = append(dst, make([]byte, guardBytes)...)
-	dst = encoder.EncodeAll(k.raw[:k.Headers], dst)
+	dst = compressed.Append(dst, k.raw[:k.Headers])
 	k.Prefix = int64(len(dst) - begin)
 	if k.fromLog.Frame != nil {
 		dst = append(dst, k.fromLog.Frame...)
 	} else {
-		dst = encoder.EncodeAll(k.raw[k.Headers:], dst)
+		dst = compressed.Append(dst, k.raw[k.Headers:])
 	}
 	guard := guardOf(dst[begin+guardBytes:])
 	copy(dst[begin:], guard[:])

@@ -1,32 +1,11 @@
 package pack
 
-// decoderSlack is the spare capacity that lets the decoder copy in whole words.
-const decoderSlack = 16
-
-// decompress fills raw with the contents of a frame, which must have exactly that size. It may overwrite decoderSlack
-// bytes of raw's spare capacity.
-func (s *Store) decompress(raw, frame []byte) error {
-	decoder, err := s.decoder()
-	if err != nil {
-		return err
-	}
-	out, err := decoder.DecodeAll(frame, raw[:0:min(cap(raw), len(raw)+decoderSlack)])
-	if err != nil {
-		return err
-	}
-	if len(out) != len(raw) {
-		return errMalformed
-	}
-	if len(out) > 0 && &out[0] != &raw[0] { // the library does not promise to use the memory that it is given
-		copy(raw, out)
-	}
-	return nil
-}
+import "github.com/logd-io/logd/internal/compressed"
 
 // unpack decodes the stored bytes of a chunk into raw, which has the length k.Raw, and appends its batches to dst. Any
-// error means that the chunk is corrupt. It is safe for concurrent use.
-func (s *Store) unpack(dst []Batch, raw []byte, k *Chunk, stored []byte) ([]Batch, error) {
-	if err := s.decompressChunk(raw, k, stored); err != nil {
+// error means that the chunk is corrupt. It may overwrite compressed.Slack bytes after raw.
+func (k *Chunk) unpack(dst []Batch, raw, stored []byte) ([]Batch, error) {
+	if err := k.decompress(raw, stored); err != nil {
 		return nil, err
 	}
 	all, span, err := decodeChunk(dst, raw)
@@ -43,20 +22,20 @@ func (s *Store) unpack(dst []Batch, raw []byte, k *Chunk, stored []byte) ([]Batc
 	return all, nil
 }
 
-// decompressChunk decodes the frames of a split chunk one by one. So a verification proves that the second is complete
+// decompress decodes the frames of a split chunk one by one. So a verification proves that the second is complete
 // without the first, as a client needs it.
-func (s *Store) decompressChunk(raw []byte, k *Chunk, stored []byte) error {
+func (k *Chunk) decompress(raw, stored []byte) error {
 	if !k.IsSplit() {
-		return s.decompress(raw, stored)
+		return compressed.Decode(raw, stored)
 	}
 	headers, records, err := k.splitFrames(stored)
 	if err != nil {
 		return err
 	}
-	if err := s.decompress(raw[:k.Headers], headers); err != nil {
+	if err := compressed.Decode(raw[:k.Headers], headers); err != nil {
 		return err
 	}
-	return s.decompress(raw[k.Headers:], records)
+	return compressed.Decode(raw[k.Headers:], records)
 }
 
 // areOnlyRecords reports whether the batches have no hole, and exactly that many bytes of records. The records end a

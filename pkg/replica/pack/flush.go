@@ -31,10 +31,7 @@ func (p *pendingTopic) memory() int64 {
 // Flush stops early, between two entries, once its output may reach maxBytes. The swap's To says how far it got.
 func (s *Store) Flush(t *Task, batches iter.Seq2[*Batch, error], from, to record.Position, maxBytes int64) (manifest.Swap, error) {
 	swap := manifest.Swap{From: from, To: to}
-	w, err := s.newWriter(t)
-	if err != nil {
-		return swap, err
-	}
+	w := s.newWriter(t)
 	defer w.discard()
 	f := flusher{writer: w, topics: make(map[uint64]*pendingTopic)}
 	f.full = newPipeline(t, w.compressGroup, f.keep)
@@ -63,7 +60,8 @@ func (s *Store) Flush(t *Task, batches iter.Seq2[*Batch, error], from, to record
 	}
 	f.full.drain()
 	f.writeTopics()
-	swap.Output, err = w.finishWithKeys(swap.From, swap.To, nil)
+	output, err := w.finishWithKeys(swap.From, swap.To, nil)
+	swap.Output = output
 	return swap, err
 }
 

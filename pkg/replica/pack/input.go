@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/logd-io/logd/internal/compressed"
 	"github.com/logd-io/logd/pkg/replica/manifest"
 )
 
@@ -102,10 +103,10 @@ type inputChunk struct {
 }
 
 // decode gives a chunk of g its batches, or marks it as corrupt. It is safe for concurrent use.
-func (s *Store) decode(g *group[inputChunk], k *inputChunk) {
+func (k *inputChunk) decode(g *group[inputChunk]) {
 	begin := len(g.out)
-	g.out = slices.Grow(g.out, int(k.Raw)+decoderSlack)[:begin+int(k.Raw)]
-	all, err := s.unpack(g.batches, g.out[begin:], k.Chunk, k.frame)
+	g.out = slices.Grow(g.out, int(k.Raw)+compressed.Slack)[:begin+int(k.Raw)]
+	all, err := k.unpack(g.batches, g.out[begin:], k.frame)
 	if err != nil {
 		k.isCorrupt = true
 		return

@@ -10,10 +10,7 @@ import (
 // Merge joins neighbouring runs, or rewrites one. It keeps the packs that reuse accepts as they are, and copies the retained
 // records of the others.
 func (s *Store) Merge(t *Task, runs manifest.Runs, reuse func(manifest.File) bool) (swap manifest.Swap, _ error) {
-	w, err := s.newWriter(t)
-	if err != nil {
-		return swap, err
-	}
+	w := s.newWriter(t)
 	defer w.discard()
 	t.plan = &mergePlan{reuse: reuse, topics: make(map[uint64]copiedTopic), withTimestamps: t.WithTimestamps}
 	m := merger{writer: w}
@@ -39,7 +36,8 @@ func (s *Store) Merge(t *Task, runs manifest.Runs, reuse func(manifest.File) boo
 	m.endChunk()
 	m.outputs.drain()
 	w.footer.times = w.footer.times.thinned()
-	swap.Output, err = w.finishWithKeys(runs[0].From, runs[len(runs)-1].To, runs)
+	output, err := w.finishWithKeys(runs[0].From, runs[len(runs)-1].To, runs)
+	swap.Output = output
 	return swap, err
 }
 
@@ -161,7 +159,7 @@ func (m *merger) readTopic(r *runReader, topic uint64, rule *manifest.Rule) erro
 func (m *merger) decodeGroup(g *group[inputChunk]) {
 	for i := range g.items {
 		if k := &g.items[i]; k.handling == repacked {
-			m.s.decode(g, k)
+			k.decode(g)
 		}
 	}
 }

@@ -23,6 +23,7 @@ func TestRandomTasksKeepExactlyTheRetainedRecords(t *testing.T) {
 	for seed := range uint64(6) {
 		r := newRig(t, seed)
 		r.pins[1], r.pins[2] = 7, 2
+		r.splits = seed%2 == 1
 		topic := func() uint64 { return 1 + r.random.Uint64N(1+r.random.Uint64N(3+seed*30)) }
 		deleteSome := func() {
 			id := topic()
@@ -233,8 +234,7 @@ func FuzzIndex(f *testing.F) {
 	f.Add(row.Append(nil, &[]Chunk{*k}, blockFields))
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		r, run := setUp(t)
-		w, err := r.newWriter(r.task())
-		require.NoError(t, err)
+		w := r.newWriter(r.task())
 		w.run.Packs = run.Packs
 		if row.Read(raw, &w.block, blockFields) != nil {
 			return

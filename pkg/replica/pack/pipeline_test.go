@@ -23,7 +23,7 @@ import (
 func (r *rig) writeMixed(batches int) {
 	for i := range batches {
 		if i%4 == 0 {
-			r.write(1+r.random.Uint64N(3), 1+r.random.IntN(60), r.random.IntN(300))
+			r.write(1+r.random.Uint64N(3), 1+r.random.IntN(80), r.random.IntN(300))
 		} else {
 			r.write(4+r.random.Uint64N(500), 1, r.random.IntN(300))
 		}
@@ -41,6 +41,8 @@ func (r *rig) history() (swaps []manifest.Swap) {
 	r.pins[3] = 5
 	r.writeMixed(2000)
 	for r.m.Packed < r.end() {
+		r.splits = len(swaps) > 0
+		r.compresses = len(swaps) > 0
 		commit(r.flush(450 << 10))
 	}
 	require.Greater(r.t, len(swaps), 1)

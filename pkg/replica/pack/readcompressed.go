@@ -3,6 +3,7 @@ package pack
 import (
 	"slices"
 
+	"github.com/logd-io/logd/internal/compressed"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/manifest"
 )
@@ -96,8 +97,8 @@ func (r *chunkReader) readCompressed(k *Chunk, memory []byte) (chunk CompressedC
 		if err != nil {
 			return err
 		}
-		r.headers = slices.Grow(r.headers[:0], int(k.Headers)+decoderSlack)[:k.Headers]
-		if err := r.s.decompress(r.headers, headers); err != nil {
+		r.headers = slices.Grow(r.headers[:0], int(k.Headers)+compressed.Slack)[:k.Headers]
+		if err := compressed.Decode(r.headers, headers); err != nil {
 			return err
 		}
 		batches, err := k.outlines(r.headers)

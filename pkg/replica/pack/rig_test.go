@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/compressed"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/manifest"
 	"github.com/logd-io/logd/pkg/vfs/memfs"
@@ -29,6 +30,10 @@ type rig struct {
 	cores  func() int
 	last   *Task // the newest result of task
 	modes  map[uint64]record.KeyMode
+	nulls  map[uint64]manifest.Nulls
+
+	splits     bool // tasks split chunks
+	compresses bool // tasks get the log's batches compressed
 }
 
 func newRig(t testing.TB, seed uint64) *rig {
@@ -61,6 +66,7 @@ func (r *rig) write(topic uint64, count, size int) {
 
 func (r *rig) rule(topic uint64) manifest.Rule {
 	rule := manifest.Rule{Floor: r.floors[topic], Erased: r.m.Erasures, Keys: r.modes[topic], KeysSince: uint64(min(r.modes[topic], 1))}
+	rule.Nulls = r.nulls[topic]
 	if step := r.pins[topic]; step > 0 {
 		rule.Pinned = func(within manifest.Range) iter.Seq[manifest.Range] {
 			return func(yield func(manifest.Range) bool) {
@@ -80,17 +86,36 @@ func (r *rig) number() manifest.Number {
 
 func (r *rig) task() *Task {
 	r.last = &Task{Rules: r.rule, Planned: 1, Pace: func() error { return nil }, Cores: r.cores, NextNumber: r.number, PackBytes: 16 << 10}
+	r.last.SplitsChunks = r.splits
 	return r.last
 }
 
 func (r *rig) batches(from, to record.Position) iter.Seq2[*Batch, error] {
 	return func(yield func(*Batch, error) bool) {
 		for i := range r.log {
-			if b := &r.log[i]; from <= b.Position && b.Position < to && !yield(b, nil) {
+			b := &r.log[i]
+			if b.Position < from || b.Position >= to {
+				continue
+			}
+			if r.compresses && !b.IsHole() {
+				b = compressedBatch(*b)
+			}
+			if !yield(b, nil) {
 				return
 			}
 		}
 	}
+}
+
+// logMark ends the frames of the rig's log, so that a test can tell them from those that a task has made. It is an empty
+// skippable frame.
+const logMark = "\x50\x2a\x4d\x18\x00\x00\x00\x00"
+
+func compressedBatch(b Batch) *Batch {
+	frame := append(compressed.Append(nil, b.Records), logMark...)
+	b.Compressed = &Compressed{Summary: Summarize(b.Records), Frame: frame, Size: len(b.Records)}
+	b.Records = nil
+	return &b
 }
 
 func (r *rig) flush(maxBytes int64) (manifest.Swap, error) {

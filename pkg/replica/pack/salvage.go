@@ -56,6 +56,12 @@ func Outage(err error) error {
 // frame whose size is unreadable. It does not search for the next frame, because a record's value could look like one.
 // It returns an error only if the bucket cannot be read.
 func (s *Store) Carve(f manifest.File) (found []Found, _ error) {
+	// Package compressed decodes only frames whose size is known.
+	decoder, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecodeAllCapLimit(true))
+	if err != nil {
+		return nil, err
+	}
+	defer decoder.Close()
 	var buf buffers
 	var next int64
 	for {
@@ -64,7 +70,7 @@ func (s *Store) Carve(f manifest.File) (found []Found, _ error) {
 			return found, Outage(err)
 		}
 		next = k.At + k.Stored
-		err = s.describeChunk(&buf, f, &k)
+		err = s.describeChunk(decoder, &buf, f, &k)
 		// Skipping a chunk during an outage would give up records that are intact.
 		if Outage(err) != nil {
 			return nil, err
@@ -99,11 +105,7 @@ func (s *Store) measureChunk(f manifest.File, at int64) (k Chunk, _ error) {
 }
 
 // describeChunk decodes a chunk that measureChunk has found, and adds to k what an index would say.
-func (s *Store) describeChunk(buf *buffers, f manifest.File, k *Chunk) error {
-	decoder, err := s.decoder()
-	if err != nil {
-		return err
-	}
+func (s *Store) describeChunk(decoder *zstd.Decoder, buf *buffers, f manifest.File, k *Chunk) (err error) {
 	buf.stored, err = s.readStored(buf.stored, f, k.Frame)
 	if err != nil {
 		return err
@@ -120,7 +122,7 @@ func (s *Store) describeChunk(buf *buffers, f manifest.File, k *Chunk) error {
 	}
 	_, records := readHeaders(buf.raw)
 	k.Headers = k.Raw - int64(len(records.rest))
-	_, err = s.unpack(buf.batches[:0], buf.raw, k, buf.stored) // as later reads will
+	_, err = k.unpack(buf.batches[:0], buf.raw, buf.stored) // as later reads will
 	return err
 }
 
@@ -184,10 +186,7 @@ func (s *Store) Assemble(found []Found) (manifest.Runs, error) {
 	s.mu.Lock()
 	number := manifest.Number{Counter: uint64(len(s.files))}
 	s.mu.Unlock()
-	w, err := s.newWriter(&Task{Pace: func() error { return nil }, NextNumber: func() manifest.Number { return number }})
-	if err != nil {
-		return nil, err
-	}
+	w := s.newWriter(&Task{Pace: func() error { return nil }, NextNumber: func() manifest.Number { return number }})
 	defer w.discard()
 	slices.SortFunc(found, func(a, b Found) int { // newer packs go first, since older ones may have erased records
 		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Position, b.Position), b.File.Compare(a.File.Number))

@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/manifest"
 	"github.com/logd-io/logd/pkg/vfs"
 )
@@ -13,6 +14,7 @@ import (
 func TestOverlappingPacksGiveEachRecordOnceWithoutAnIndex(t *testing.T) {
 	for seed := range uint64(4) {
 		r := newRig(t, seed)
+		r.splits = seed%2 == 1
 		for range 4 {
 			for range 60 {
 				r.write(1+r.random.Uint64N(4), 1+r.random.IntN(3), 1<<r.random.IntN(17))
@@ -37,10 +39,37 @@ func TestOverlappingPacksGiveEachRecordOnceWithoutAnIndex(t *testing.T) {
 	}
 }
 
+// A batch of one record begins with a length, which could also be the id of a topic.
+func TestCarveTakesNoRecordForAChunk(t *testing.T) {
+	r := newRig(t, 1)
+	r.splits = true
+	r.write(1, 1, 2*minSplitBytes)
+	var forged draft
+	forged.add(&r.log[0])
+	r.log[0].Records = record.AppendToBatch(nil, forged.take(nil)[1:]) // without its topic
+	_, _, err := decodeChunk(nil, r.log[0].Records)
+	require.NoError(t, err)
+	r.flushAll()
+	require.True(t, r.allChunks()[0].IsSplit())
+
+	file := r.m.Runs[0].Packs[0]
+	for at := range file.Size {
+		restore := r.flipBit(file, at)
+		found, err := r.Carve(file)
+		require.NoError(t, err)
+		for _, k := range found {
+			require.EqualValues(t, 1, k.Topic, "byte %d", at)
+		}
+		restore()
+	}
+}
+
 func FuzzCarve(f *testing.F) {
 	r := newRig(f, 1)
 	r.write(1, 2, 5)
 	r.write(2, 1, 300)
+	r.write(3, 2, minSplitBytes)
+	r.splits = true
 	r.commit(r.flush(FlushBytes))
 	name := r.path(Name(r.m.Runs[0].Packs[0]))
 	good, err := vfs.ReadFile(r.disk, name)

@@ -16,8 +16,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/klauspost/compress/zstd"
-
+	"github.com/logd-io/logd/internal/compressed"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/replica/bucket"
 	"github.com/logd-io/logd/pkg/replica/manifest"
@@ -65,7 +64,6 @@ type shared struct {
 
 	fs      vfs.FS
 	dir     string
-	decoder func() (*zstd.Decoder, error)
 	handles *handles
 	blocks  *cache[Chunk]
 	chunks  *cache[Batch]
@@ -102,9 +100,6 @@ func Open(fsys vfs.FS, dataDir string) (*Store, error) {
 	s := &Store{shared: &shared{
 		OnFault: func(manifest.File, error) {}, fs: fsys, dir: path.Join(dataDir, Dir), handles: newHandles(),
 		blocks: newCache[Chunk](), chunks: newCache[Batch](), files: make(map[fileID]*localFile), temps: make(map[string]bool),
-		decoder: sync.OnceValues(func() (*zstd.Decoder, error) {
-			return zstd.NewReader(nil, zstd.WithDecoderConcurrency(0), zstd.WithDecodeAllCapLimit(true), zstd.WithDecoderMaxMemory(maxFrameBytes))
-		}),
 	}}
 	names, err := fsys.List(s.dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -287,7 +282,7 @@ type buffers struct {
 // readFrame passes a verified frame to parse, whose error counts as corruption.
 func (s *Store) readFrame(buf *buffers, f manifest.File, at Frame, parse func(raw []byte) error) error {
 	return s.readChecked(&buf.stored, f, at, func(stored []byte) error {
-		if err := s.decompress(buf.rawFor(at), stored); err != nil {
+		if err := compressed.Decode(buf.rawFor(at), stored); err != nil {
 			return err
 		}
 		return parse(buf.raw)
@@ -296,7 +291,7 @@ func (s *Store) readFrame(buf *buffers, f manifest.File, at Frame, parse func(ra
 
 // rawFor gives buf.raw the decompressed size of a frame, and returns it.
 func (buf *buffers) rawFor(at Frame) []byte {
-	buf.raw = slices.Grow(buf.raw[:0], int(at.Raw)+decoderSlack)[:at.Raw]
+	buf.raw = slices.Grow(buf.raw[:0], int(at.Raw)+compressed.Slack)[:at.Raw]
 	return buf.raw
 }
 
@@ -334,7 +329,7 @@ func (s *Store) readStoredChunk(buf *[]byte, run *manifest.Run, k *Chunk, check 
 func (s *Store) readChunk(buf *buffers, run *manifest.Run, k *Chunk) ([]Batch, error) {
 	err := s.readStoredChunk(&buf.stored, run, k, func(stored []byte) (err error) {
 		expected := min(k.Count, uint64(k.Headers)/minHeaderBytes, uint64(k.Raw)/rowBytes)
-		buf.batches, err = s.unpack(slices.Grow(buf.batches[:0], int(expected)), buf.rawFor(k.Frame), k, stored)
+		buf.batches, err = k.unpack(slices.Grow(buf.batches[:0], int(expected)), buf.rawFor(k.Frame), stored)
 		return err
 	})
 	if err != nil {

@@ -49,8 +49,7 @@ func TestVerifyRefusesAnUnderstatedTimestamp(t *testing.T) {
 	for stated, want := range map[int64]error{29: ErrMismatch, 30: nil} {
 		r := newRig(t, 1)
 		r.writeAt(30)
-		w, err := r.newWriter(r.task())
-		require.NoError(t, err)
+		w := r.newWriter(r.task())
 		var d draft
 		d.add(&r.log[0])
 		w.footer.times.add(&r.log[0], new(int))

@@ -220,7 +220,7 @@ func (v *side) hashGroup(g *group[inputChunk]) {
 				continue
 			}
 		}
-		v.s.decode(g, k)
+		k.decode(g)
 		for j := range k.batches {
 			b := &k.batches[j]
 			if v.isOutput && !k.mayHave(b) {

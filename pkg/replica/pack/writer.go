@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"encoding/binary"
 	"fmt"
-	"sync"
 
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/manifest"
@@ -45,10 +44,9 @@ func OwnPackBytes(packBytes int64) int64 { return packBytes / 8 }
 // writer writes a run, whose chunks come in the order of its index. It keeps its first error.
 type writer struct {
 	*Task
-	s        *Store
-	encoders *sync.Pool // each core tends to get its own again, whose tables are in its cache
-	hasKeys  bool       // an input has a key file, or a topic needs one
-	err      error
+	s       *Store
+	hasKeys bool // an input has a key file, or a topic needs one
+	err     error
 
 	run         manifest.Run
 	packIndexes map[manifest.Number]uint32 // in run.Packs
@@ -61,16 +59,10 @@ type writer struct {
 	raw, stored []byte // reused
 }
 
-func (s *Store) newWriter(t *Task) (*writer, error) {
-	encoder, err := newEncoder()
-	if err != nil {
-		return nil, err
-	}
+func (s *Store) newWriter(t *Task) *writer {
 	t.hashed = digest{}
 	t.plan = nil
-	w := &writer{Task: t, s: s, encoders: new(sync.Pool), packIndexes: make(map[manifest.Number]uint32)}
-	w.encoders.Put(encoder)
-	return w, nil
+	return &writer{Task: t, s: s, packIndexes: make(map[manifest.Number]uint32)}
 }
 
 // write appends to a file, which it creates from the template if necessary. It returns the byte offset.

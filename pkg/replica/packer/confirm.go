@@ -79,7 +79,7 @@ func (p *Packer) verifySwap(ctx context.Context, v *catalog.View, req *request, 
 		t.Rules = removal.Apply(t.Rules)
 	}
 	inputs = inputs.Between(v.Lowest, math.MaxUint64) // a wholly deleted run may go even if its index is corrupt
-	return p.packs.Verify(t, inputs, p.Catalog.Unpacked(v.LogFloor(), s.To, t.Rules), s.Output)
+	return p.packs.Verify(t, inputs, p.Catalog.UnpackedAsStored(v.LogFloor(), s.To, t.Rules), s.Output)
 }
 
 // newTask returns a task that fails when ctx ends, or when another swap has replaced the manifest of v.

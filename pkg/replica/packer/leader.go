@@ -308,9 +308,9 @@ func (l *leader) build(work *pack.Task, v *catalog.View, t *task) (manifest.Swap
 		work.Rules = t.frozen.Rules
 		work.Planned = t.frozen.Index
 		useFormat(work, t.format)
-		return l.packs.Flush(work, l.Catalog.Unpacked(max(v.Packed, t.frozen.LogFloor), t.to, work.Rules), v.Packed, t.to, pack.FlushBytes)
+		return l.packs.Flush(work, l.Catalog.UnpackedAsStored(max(v.Packed, t.frozen.LogFloor), t.to, work.Rules), v.Packed, t.to, pack.FlushBytes)
 	case t.kind == kindFlush:
-		return l.packs.Flush(work, l.Catalog.Unpacked(v.LogFloor(), t.to, work.Rules), v.Packed, t.to, pack.FlushBytes)
+		return l.packs.Flush(work, l.Catalog.UnpackedAsStored(v.LogFloor(), t.to, work.Rules), v.Packed, t.to, pack.FlushBytes)
 	case t.kind == kindCompact:
 		return l.compact(v, t, work)
 	case t.runs[0].To <= v.Lowest:

@@ -6,9 +6,11 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/internal/syntax"
+	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/election"
+	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/manifest"
 	"github.com/logd-io/logd/pkg/replica/pack"
 	"github.com/logd-io/logd/pkg/vfs"
@@ -19,6 +21,8 @@ const (
 	spaceGrace = 100 * time.Millisecond
 	// shortageDelay is how long no task must fit for that to be reported. Nodes need a moment to remove the last task's inputs.
 	shortageDelay = 3 * time.Second
+	// indexStep is for how many bytes of records a plan reads the offset index at a time.
+	indexStep = 256 << 10
 )
 
 // Space is how many bytes of packs a disk can take.
@@ -116,10 +120,11 @@ func (e lackError) Error() string {
 // use space that a later deletion needs.
 func (l *leader) sizeFlush(ctx context.Context, v *catalog.View, t *task, space Space) {
 	var keys int64 // small records take less space than their rows
-	if len(l.Catalog.KeyedTopics()) > 0 {
+	keyed := l.Catalog.KeyedTopics()
+	if len(keyed) > 0 {
 		keys = pack.NewKeysCost(int64(t.to - v.LogFloor()))
 	}
-	if space.Surplus > (flushSegments+1)*l.SegmentBytes+keys {
+	if space.Surplus > (flushSegments+1)*l.SegmentBytes+keys+l.keyedGrowth(keyed, v.LogFloor(), t.to) {
 		return
 	}
 	starts := l.unpackedStarts(v)
@@ -127,7 +132,7 @@ func (l *leader) sizeFlush(ctx context.Context, v *catalog.View, t *task, space 
 		t.to = min(t.to, record.Position(l.Log.OffsetOfEntry(starts[0])))
 	}
 	t.isScarce = space.Free <= flushSegments*l.SegmentBytes
-	if space.Free > 2*l.SegmentBytes+keys {
+	if space.Free > 2*l.SegmentBytes+keys+l.keyedGrowth(keyed, v.LogFloor(), t.to) {
 		return
 	}
 	last := &l.trial
@@ -149,6 +154,34 @@ func (l *leader) sizeFlush(ctx context.Context, v *catalog.View, t *task, space 
 	if len(starts) == 0 && last.bytes > 0 { // the active segment can go only once there is another
 		t.cost += l.SegmentBytes
 	}
+}
+
+// keyedGrowth returns by how much the packs of the positions [from, to) may exceed their log. keyed has the sorted ids of
+// the topics with keys. A flush cuts their compressed batches into small chunks, which may not compress at all. For
+// example, 100 records with the same random 8 KiB take about 8 KiB in the log, and 800 KiB in a pack.
+func (l *leader) keyedGrowth(keyed []uint64, from, to record.Position) (bytes int64) {
+	if len(keyed) == 0 || l.Catalog.Format() < entry.Format5 {
+		return 0
+	}
+	var batches []commitlog.Applied
+	for from < to {
+		var err error
+		batches, err = l.Log.Batches(batches[:0], uint64(from), indexStep)
+		if err != nil || len(batches) == 0 {
+			break // the flush reports it
+		}
+		for i := 0; i < len(batches) && from < to; i++ {
+			a := &batches[i]
+			from = record.Position(a.FirstOffset + uint64(a.Count))
+			if a.Decoded <= a.Len {
+				continue
+			}
+			if _, hasKeys := slices.BinarySearch(keyed, a.Link.Topic); hasKeys {
+				bytes += int64(a.Decoded - a.Len)
+			}
+		}
+	}
+	return bytes
 }
 
 // trial is the result of a flush that compressed its records but wrote no file. That is the only way to learn how much
@@ -177,16 +210,17 @@ func (l *leader) try(ctx context.Context, v *catalog.View, t *trial) error {
 	for from := t.from; from < t.to; {
 		var rows int64
 		s, err := store.Flush(work, func(yield func(*pack.Batch, error) bool) {
-			for b, err := range l.Catalog.Unpacked(from, t.to, work.Rules) {
+			for b, err := range l.Catalog.UnpackedAsStored(from, t.to, work.Rules) {
 				if !yield(b, err) || err != nil {
 					return
 				}
-				if rule := work.Rules(b.Topic); rule.KeysSince > 0 && b.PositionAfter() > rule.Floor && !b.IsHole() {
+				size := b.RecordBytes() // 0 for a hole
+				if rule := work.Rules(b.Topic); rule.KeysSince > 0 && b.PositionAfter() > rule.Floor && size > 0 {
 					rows += int64(b.Count)
-				} else if rule.PinsSince > 0 && !b.IsHole() {
+				} else if rule.PinsSince > 0 && size > 0 {
 					rows += int64(rule.CountPinned(manifest.Range{From: b.First, To: b.Next()}))
 				}
-				topics[b.Topic] += len(b.Records)
+				topics[b.Topic] += size
 				if topics[b.Topic] > topics[t.topic] {
 					t.topic = b.Topic
 				}
