@@ -1,6 +1,7 @@
 package commitlog_test
 
 import (
+	"bytes"
 	"fmt"
 	"hash/crc32"
 	"math/rand/v2"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/compressed"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/vfs/memfs"
@@ -23,7 +25,7 @@ type heads map[uint64]commitlog.Chain
 func (h heads) link(b *commitlog.Applied, topic uint64, records []byte) {
 	c := h[topic]
 	b.Link = commitlog.Link{Topic: topic, Offset: c.Next, Previous: c.End, Bytes: c.Bytes, CRC: crc32.Checksum(records, castagnoli)}
-	h[topic] = commitlog.Chain{Topic: topic, End: end(*b), Next: c.Next + uint64(b.Count), Bytes: c.Bytes + uint64(b.Len)}
+	h[topic] = commitlog.Chain{Topic: topic, End: end(*b), Next: c.Next + uint64(b.Count), Bytes: c.Bytes + uint64(b.Size())}
 }
 
 func end(b commitlog.Applied) uint64 { return b.FirstOffset + uint64(b.Count) }
@@ -35,6 +37,7 @@ type topicLog struct {
 	options       commitlog.Options
 	random        *rand.Rand
 	maxBatchBytes int
+	compresses    bool // half of the linked batches are frames
 	entries       []commitlog.Entry
 	batches       []commitlog.Applied
 	heads         heads
@@ -55,6 +58,11 @@ func (l *topicLog) compose(topics ...uint64) (commitlog.Entry, []commitlog.Appli
 			Pos: uint32(len(e.Data)), Len: uint32(1 + l.random.IntN(l.maxBatchBytes)), Timestamp: int64(e.Index)}
 		for range b.Len {
 			e.Data = append(e.Data, byte(l.random.Uint32()))
+		}
+		if l.compresses && topic != 0 && l.random.IntN(2) == 0 {
+			records := bytes.Repeat(e.Data[b.Pos:], 1+l.random.IntN(4))
+			e.Data = compressed.Append(e.Data[:b.Pos], records)
+			b.Len, b.Decoded = uint32(len(e.Data))-b.Pos, uint32(len(records))
 		}
 		if topic != 0 {
 			l.heads.link(&b, topic, e.Data[b.Pos:])
@@ -106,8 +114,13 @@ func (l *topicLog) batchesOf(topic uint64) []commitlog.Applied {
 
 // asRead returns b as a reader must get it.
 func (l *topicLog) asRead(b commitlog.Applied) commitlog.RecordBatch {
+	records := l.entries[b.Index-1].Data[b.Pos:][:b.Len]
+	if frame := records; b.Decoded != 0 {
+		records = make([]byte, b.Decoded)
+		require.NoError(l.t, compressed.Decode(records, frame))
+	}
 	return commitlog.RecordBatch{FirstOffset: b.FirstOffset, Count: b.Count, Timestamp: b.Timestamp,
-		Records: l.entries[b.Index-1].Data[b.Pos:][:b.Len], Topic: b.Link.Topic, TopicOffset: b.Link.Offset}
+		Records: records, Topic: b.Link.Topic, TopicOffset: b.Link.Offset}
 }
 
 // seek computes the expected result of SeekChain by scanning every record.
@@ -147,7 +160,7 @@ func (l *topicLog) requireChain(c commitlog.Chain) {
 			left -= len(got[i].Records)
 		}
 		require.True(t, left >= 0 || len(got) == 1, "too many bytes")
-		require.True(t, len(got) == len(want) || int(want[len(got)].Len) > left, "the read left out a batch that fits")
+		require.True(t, len(got) == len(want) || int(want[len(got)].Size()) > left, "the read left out a batch that fits")
 	}
 	for range 5 {
 		position := l.random.Uint64N(l.next + 2)
@@ -202,6 +215,7 @@ func TestTopicsAgreeWithTheirModel(t *testing.T) {
 			o := smallOptions(memfs.New())
 			o.OffsetBatches = 1 + int(seed%4)*5
 			l := newTopicLog(t, o, seed)
+			l.compresses = seed%3 == 1
 			if seed%5 == 0 {
 				l.maxBatchBytes, l.options.SegmentBytes = 4000, 128<<10
 				l.reopen()

@@ -41,6 +41,7 @@ func FuzzFrame(f *testing.F) {
 func FuzzOffsetRecord(f *testing.F) {
 	f.Add(plainFormat.append(nil, &batch{Applied: Applied{FirstOffset: 1, Count: 2, Index: 3, Pos: 4, Len: 5, Timestamp: 6}, newest: 7, byteOffset: 64}))
 	f.Add(linkedFormat.append(nil, &batch{Applied: Applied{Count: 1, Link: Link{2, 3, 4, 5, 6}}, shortcuts: shortcuts{7, 8, 9, 10}}))
+	f.Add(linkedFormat.append(nil, &batch{Applied: Applied{Count: numberMask, Len: numberMask, Decoded: MaxDecodedBytes - 1, Link: Link{Topic: 2}}}))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		for _, format := range []offsetFormat{plainFormat, linkedFormat} {
 			if len(b) < format.bytes() {

@@ -85,14 +85,14 @@ func FuzzDecodeData(f *testing.F) {
 }
 
 // hasValidCount reports whether the count of h fits its contents. A record takes at least one byte, unless its part
-// was refused.
+// was refused or is compressed.
 func hasValidCount(h *Batch) bool {
 	if len(h.Marks) > 0 {
 		return h.Count == 0
 	}
 	stored := h.Count
 	for _, p := range h.Parts {
-		if p.Refused {
+		if p.Refused || p.Frames != nil {
 			stored -= p.Count
 		}
 	}

@@ -97,6 +97,7 @@ func (p *repacker) prepare(approve func([]Loss) error) (entries [][]byte, _ erro
 	}
 	p.task = pack.Task{Rules: p.rules(erased), Planned: p.m.Applied, Pace: func() error { return nil }, NextNumber: p.nextNumber, PackBytes: pack.FlushBytes}
 	p.task.WithTimestamps = p.m.Format() >= entry.FormatExtended
+	p.task.SplitsChunks = p.m.Format() >= entry.Format5
 	for _, l := range lost {
 		rule := p.task.Rules(l.after.Topic)
 		offsets := manifest.Range{From: l.First, To: l.Next}

@@ -31,6 +31,8 @@ type pool struct {
 
 	logBytes int64 // the segments with unpacked records
 	unpacked int64 // the retained records of all topics in them
+
+	compressed []*partition // those whose records in the log may be compressed, members or not
 }
 
 // member is a whole topic in a pool, with its stored bytes.
@@ -44,7 +46,8 @@ type member struct {
 type partition struct {
 	catalog.Topic
 	member *member
-	inLog  int64 // the size of its records in the log
+	inLog  int64   // the size of its records in the log, before compression
+	share  float64 // how much of that the log stores
 }
 
 func newPool(x *planning) *pool {
@@ -65,8 +68,11 @@ func (u usage) total() (bytes int64) {
 }
 
 func (p *pool) add(t *catalog.Topic, isMember bool) {
-	inLog := p.bytesFrom(t, p.view.Packed)
-	p.unpacked += inLog
+	added := &partition{Topic: *t, inLog: p.bytesFrom(t, p.view.Packed), share: 1}
+	p.unpacked += added.inLog
+	if t.Config.Compression == record.Zstd && added.inLog > 0 {
+		p.compressed = append(p.compressed, added)
+	}
 	if !isMember {
 		return
 	}
@@ -77,9 +83,25 @@ func (p *pool) add(t *catalog.Topic, isMember bool) {
 		p.byName[name] = m
 		p.members = append(p.members, m)
 	}
-	p.byID[t.ID] = &partition{Topic: *t, member: m, inLog: inLog}
-	m.partitions = append(m.partitions, p.byID[t.ID])
+	added.member = m
+	p.byID[t.ID] = added
+	m.partitions = append(m.partitions, added)
 	m.hasDeadLetters = m.hasDeadLetters || p.deadAges[t.ID] > 0
+}
+
+// countCompression lowers the sizes of compressed topics to what the log stores of them. Otherwise they would lose records for
+// space that they do not take. If the index is unreadable, they count as empty.
+func (p *pool) countCompression() {
+	floors := make(map[uint64]record.Position, len(p.compressed))
+	for _, t := range p.compressed {
+		floors[t.ID] = max(t.Floor, p.view.LogFloor())
+	}
+	shares, err := p.Catalog.StoredShares(floors)
+	p.note(err)
+	for _, t := range p.compressed {
+		t.share = shares[t.ID]
+		p.unpacked -= int64(float64(t.inLog) * (1 - t.share))
+	}
 }
 
 // scale converts the size of records in the log to stored bytes. It is below 1 if the records seem larger than the log:
@@ -96,6 +118,7 @@ func (p *pool) topics() (all []*catalog.Topic) {
 
 // shrink returns the cuts that bring the members within the cluster's size. It also sets the plan's Excess.
 func (p *pool) shrink(ctx context.Context) (cuts []entry.Cut) {
+	p.countCompression()
 	total := p.measure()
 	p.Excess = min(total, p.Bytes) + p.logBytes - p.unpacked - p.Bytes
 	if total <= p.Bytes {
@@ -192,7 +215,7 @@ func (p *pool) inLogAfter(t *partition, from record.Position) int64 {
 	if n > 0 && from > max(t.Floor, p.view.Packed) {
 		n = p.bytesFrom(&t.Topic, from)
 	}
-	return int64(float64(n) * p.scale())
+	return int64(float64(n) * t.share * p.scale())
 }
 
 func (p *pool) packsAfter(runs manifest.Runs, from record.Position) usage {

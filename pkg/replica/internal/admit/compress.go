@@ -74,6 +74,7 @@ func (s *Submitter) CompressCopies(batches []entry.CopiedBatch) []entry.CopiedBa
 	batches = slices.Clone(batches) // they are the caller's
 	for i := range batches {
 		b := &batches[i]
+		b.Frames = nil // nothing proves that a caller's frames have the records
 		p := record.Part{Topic: b.Topic, Count: b.Count, Records: b.Records}
 		if len(p.Records) >= entry.MinCompressedBytes && entry.CanCompress(&p) {
 			b.Frames = s.framesOf(p)
