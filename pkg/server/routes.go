@@ -36,7 +36,9 @@ func routes(cfg *Config, streams *call.Supervisor, tracker *progress.Tracker, er
 		Replica: rep, Catalog: catalog, Progress: tracker, Streams: streams, Errors: errs,
 		MaxRecordBytes: cfg.MaxRecordBytes, Retention: cfg.Retention, Clock: cfg.Guarded, Tracer: cfg.Tracing.Tracer(),
 	}
-	reads := &read.Service{NodeID: cfg.NodeID, Replica: rep, Catalog: catalog, Progress: tracker, Streams: streams}
+	reads := &read.Service{
+		NodeID: cfg.NodeID, Replica: rep, Catalog: catalog, Progress: tracker, Streams: streams, Metrics: read.NewMetrics(cfg.Registerer),
+	}
 	consuming := &consumers.Service{
 		NodeID: cfg.NodeID, Replica: rep, Catalog: catalog, Progress: tracker, Streams: streams, Errors: errs,
 		Clock: now, Retention: cfg.Retention, SendCursor: reads.SendCursor, ConnectionAge: cfg.ConnectionAge, AgeGrace: ageGrace,

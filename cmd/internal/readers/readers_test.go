@@ -22,6 +22,11 @@ type reader struct {
 
 // readers run in this order. Those of jobs precede the queue, whose leases and skips change the jobs.
 var readers = []reader{
+	{"frames", framesThroughProxy},
+	{"frames at each node", framesAtEachNode(subjectOffset)},
+	{"frames after it", framesAtEachNode(nextOffset)},
+	{"frames of all partitions", framesOfAllPartitions},
+
 	{"offset", throughProxy(readOffset)},
 	{"offset at each node", atEachNode(readOffset)},
 	{"stream", throughProxy(readStream)},
@@ -90,6 +95,7 @@ func testPlace(t *testing.T, tb table, p place) {
 	for _, sub := range s.subjects {
 		s.create(sub)
 	}
+	s.requireCompressed()
 	s.pin()
 	s.settle()
 

@@ -13,6 +13,7 @@ import (
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
 // Each state gets topics of its own, with four records in the partition under test.
@@ -118,15 +119,18 @@ type subject struct {
 	partitions uint32
 	partition  uint32    // the subject's
 	appended   time.Time // the subject's append time
+	// isCompressed gives the topic compression = zstd, and makes the subject's batch so large that it becomes a frame.
+	isCompressed bool
 }
 
-// newSubjects returns two subjects for each state: in a topic with one partition, and in the middle one of three. A large
-// subject is only in the second, since each read of it takes a hundred times as long.
+// newSubjects returns three subjects for each state: in a topic with one partition, in a compressed one, and in the middle one
+// of three partitions. A large subject is only in the last, since each read of it takes a hundred times as long.
 func newSubjects() (subjects []*subject) {
 	for i := range states {
 		name := strings.NewReplacer(", ", "-", " ", "-").Replace(states[i].name)
 		if !states[i].isLarge {
 			subjects = append(subjects, &subject{state: &states[i], topic: name, partitions: 1})
+			subjects = append(subjects, &subject{state: &states[i], topic: name + "-zstd", partitions: 1, isCompressed: true})
 		}
 		subjects = append(subjects, &subject{state: &states[i], topic: name + "-3", partitions: 3, partition: 1})
 	}
@@ -148,6 +152,9 @@ func (sub *subject) written(offset uint64) *logv1.Record {
 	if offset > subjectOffset && !isSuccessor {
 		r.Key = fmt.Append(nil, "other", offset)
 	}
+	if sub.isCompressed && (offset == subjectOffset || offset == nextOffset) {
+		r.Value = append(r.Value, padding...)
+	}
 	if offset == subjectOffset && sub.isTombstone || isSuccessor && sub.successor == deletesKey {
 		r.Tombstone = true
 		r.Value = nil
@@ -156,6 +163,26 @@ func (sub *subject) written(offset uint64) *logv1.Record {
 		r.Value = largeValue()
 	}
 	return r
+}
+
+// padding makes the leader compress a single value. Two such values also get a frame of their own in a pack.
+var padding = strings.Repeat(" padding", entry.MinCompressedBytes/len(" padding"))
+
+// requireCompressed fails the test unless the log has got all padded values as frames.
+func (s *site) requireCompressed() {
+	var padded, compressed float64
+	for _, sub := range s.subjects {
+		for offset := range uint64(endOffset) {
+			if size := len(sub.written(offset).GetValue()); sub.isCompressed && size > len(padding) {
+				padded += float64(size)
+			}
+		}
+	}
+	for _, n := range s.Nodes() {
+		compressed += s.metrics(n)["logd_replica_compression_input_bytes_total"]
+	}
+	require.Positive(s.t, padded)
+	require.GreaterOrEqual(s.t, compressed, padded)
 }
 
 // timeOf returns the own time of the record at an offset. Kafka's clients search by it.
@@ -169,6 +196,9 @@ func (s *site) create(sub *subject) {
 	if sub.keys != logv1.KeyMode_KEY_MODE_UNSPECIFIED {
 		settings.Keys = &sub.keys
 		settings.CompactionLag = new(compactionLag)
+	}
+	if sub.isCompressed {
+		settings.Compression = new(client.Zstd)
 	}
 	if sub.isPinned {
 		settings.KeepUnfinished = new(true)

@@ -25,8 +25,10 @@ type node struct {
 	touched map[record.Consumer]struct{} // by the last stage
 }
 
-func open(t testing.TB) *node {
-	log, err := commitlog.Open(commitlog.Options{FS: memfs.New(), Dir: "log", SegmentBytes: 1 << 16})
+func open(t testing.TB) *node { return openOn(t, memfs.New(), commitlog.DefaultCacheBytes) }
+
+func openOn(t testing.TB, disk *memfs.FS, cacheBytes int64) *node {
+	log, err := commitlog.Open(commitlog.Options{FS: disk, Dir: "log", SegmentBytes: 1 << 16, CacheBytes: cacheBytes})
 	require.NoError(t, err)
 	t.Cleanup(func() { log.Close() })
 	return &node{catalog.New(log), t, log, machine.New(), nil}

@@ -48,20 +48,28 @@ func (w *world) in(partition int) (records []*written) {
 
 func (w *world) write(partition int) {
 	var batch [][]byte
+	sizes := 13
+	if w.hasFrames { // only a large chunk is split
+		sizes = 15
+	}
 	next := w.partition(partition).Next
 	if next == 0 {
 		w.floorMoves++ // to the first record
 	}
 	for i := range 1 + w.random.IntN(1<<w.random.IntN(5)) {
 		r := &written{partition: partition, offset: next + record.Offset(i), position: w.m.Next + record.Position(i), key: fmt.Sprint("k", w.random.IntN(30))}
-		r.data = value(r.key, 1<<w.random.IntN(13))
+		r.data = value(r.key, 1<<w.random.IntN(sizes))
 		if w.hasKeys && w.random.IntN(5) == 0 {
 			r.data = record.Tombstone([]byte(r.key), 1)
 		}
 		batch = append(batch, r.data)
 		w.records = append(w.records, r)
 	}
-	w.put(partition, batch...)
+	if w.hasFrames && w.random.IntN(3) > 0 {
+		w.putFrame(partition, batch...)
+	} else {
+		w.put(partition, batch...)
+	}
 }
 
 func (w *world) compactPartition(partition int) {
@@ -195,7 +203,8 @@ func (f *follower) read() bool {
 		f.w.counts["resumed"]++
 	}
 	maxBytes := 1 << (6 + f.w.random.IntN(11))
-	page, err := f.reader.Read(maxBytes, allocate)
+	frames := f.w.frameLimit()
+	page, err := f.reader.ReadWithFrames(maxBytes, frames, allocate)
 	if err != nil {
 		f.checkRefusal(err)
 		return false
@@ -207,11 +216,40 @@ func (f *follower) read() bool {
 	}
 	size := 0
 	for _, b := range page {
-		size += len(b.Records)
-		f.checkBatch(b)
+		if b.Frame == nil {
+			size += len(b.Records)
+			f.checkBatch(b)
+			continue
+		}
+		require.LessOrEqual(t, b.Frame.Memory(), int(frames))
+		size += costOf(b.Frame)
+		f.checkFrame(b, page)
 	}
 	require.True(t, size <= maxBytes || len(page) == 1, "a page of %d bytes for a limit of %d", size, maxBytes)
 	return true
+}
+
+// frameLimit returns the limit for one read. A reader may change it at any time.
+func (w *world) frameLimit() catalog.FrameLimit {
+	if !w.hasFrames {
+		return catalog.NoFrames
+	}
+	return []catalog.FrameLimit{catalog.NoFrames, 200, catalog.MaxFrameBytes, catalog.MaxFrameBytes, catalog.MaxFrameBytes}[w.random.IntN(5)]
+}
+
+// checkFrame expects every record of a frame, since its receiver can read them all.
+func (f *follower) checkFrame(b catalog.PartitionBatch, page []catalog.PartitionBatch) {
+	require.False(f.w.t, f.query.Backward)
+	for _, decoded := range decodeFrame(f.w.t, b.Frame) {
+		require.Equal(f.w.t, decoded.Position, b.PositionOf(decoded.First))
+		f.checkBatch(catalog.PartitionBatch{Batch: decoded, Partition: b.Partition, PartitionID: b.PartitionID})
+	}
+	if slices.ContainsFunc(page, func(other catalog.PartitionBatch) bool { return other.Partition != b.Partition }) {
+		f.w.counts["merged frames"]++
+	}
+	if b.PositionAfter() > b.Batch.PositionAfter() {
+		f.w.counts["frames around other records"]++
+	}
 }
 
 func (f *follower) checkBatch(b catalog.PartitionBatch) {
@@ -259,28 +297,37 @@ func (f *follower) checkRefusal(err error) {
 	require.Error(t, again, "the reader goes on after %v", err)
 }
 
+func newWorld(t *testing.T, seed uint64, counts map[string]int) *world {
+	config := record.TopicConfig{Partitions: []uint32{1, 2, 7}[seed%3]}
+	if seed%2 == 1 {
+		config.Keys = record.KeysNewest
+	}
+	return &world{store: openStore(t, config), random: rand.New(rand.NewPCG(seed, 0)), hasKeys: seed%2 == 1, counts: counts}
+}
+
+// run makes changes. After each, it calls a check, and one of five followers reads a page.
+func (w *world) run(changes int, check func()) {
+	followers := make([]*follower, 5)
+	for range changes {
+		w.change()
+		check()
+		i := w.random.IntN(len(followers))
+		if followers[i] == nil {
+			followers[i] = w.follow()
+		}
+		if !followers[i].read() {
+			followers[i] = nil
+		}
+	}
+}
+
 // Readers with random starts, directions and limits follow a topic that is packed, evicted, trimmed, erased, compacted and
 // given more partitions between their pages. Each gets exactly the model's records, or the error for what it has missed.
 func TestAReaderGetsWhatAModelHas(t *testing.T) {
 	counts := map[string]int{}
 	for seed := range uint64(24) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			config := record.TopicConfig{Partitions: []uint32{1, 2, 7}[seed%3]}
-			if seed%2 == 1 {
-				config.Keys = record.KeysNewest
-			}
-			w := &world{store: openStore(t, config), random: rand.New(rand.NewPCG(seed, 0)), hasKeys: seed%2 == 1, counts: counts}
-			followers := make([]*follower, 5)
-			for range 250 {
-				w.change()
-				i := w.random.IntN(len(followers))
-				if followers[i] == nil {
-					followers[i] = w.follow()
-				}
-				if !followers[i].read() {
-					followers[i] = nil
-				}
-			}
+			newWorld(t, seed, counts).run(250, func() {})
 		})
 	}
 	for _, event := range []string{"resumed", "ends", "placeholders", "missed records", "missed tombstones"} {

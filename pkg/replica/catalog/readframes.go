@@ -209,7 +209,8 @@ func (r *pieceRead) addCompressed(b *storedBatch) error {
 		r.isFull = true
 		return nil
 	}
-	batches, err := r.c.readLog(r.view, &r.topic, r.next, 0, r.buffer)
+	// With a lower limit, the log would decode into memory of its own, which the caller's reservation would miss.
+	batches, err := r.c.readLog(r.view, &r.topic, r.next, b.Size, r.buffer)
 	if err != nil {
 		return err
 	}

@@ -24,14 +24,21 @@ type store struct {
 	*node
 	bucket *buckettest.Memory
 	files  uint64
+	// hasFrames makes the packs split their chunks, and reuse the frames of the log.
+	hasFrames bool
 }
 
 // orders is the topic of the tests that use a store.
 const orders = "orders"
 
 func openStore(t testing.TB, config record.TopicConfig) *store {
-	s := &store{node: open(t), bucket: buckettest.New("mem://test")}
-	packs, err := pack.Open(memfs.New(), "data")
+	return openStoreOn(t, open(t), memfs.New(), config)
+}
+
+// openStoreOn adds packs on a disk to a node.
+func openStoreOn(t testing.TB, n *node, disk *memfs.FS, config record.TopicConfig) *store {
+	s := &store{node: n, bucket: buckettest.New("mem://test")}
+	packs, err := pack.Open(disk, "data")
 	require.NoError(t, err)
 	allUploaded := func() manifest.Number { return manifest.Number{Term: 2} }
 	require.NoError(t, packs.UseBucket(bucket.Config{Store: s.bucket, CacheBytes: 32 << 20}, allUploaded))
@@ -73,14 +80,24 @@ func value(key string, size int) []byte {
 }
 
 // put appends one batch to a partition.
-func (s *store) put(partition int, records ...[]byte) {
+func (s *store) put(partition int, records ...[]byte) { s.putPart(partOf(partition, records)) }
+
+func partOf(partition int, records [][]byte) record.Part {
 	part := record.Part{Topic: record.RowName(orders, partition), NamesPartition: true, Count: uint32(len(records))}
 	for _, rec := range records {
 		part.Records = record.AppendToBatch(part.Records, rec)
 	}
+	return part
+}
+
+func (s *store) putPart(part record.Part) {
 	before := s.m.Next
-	s.do(entry.AppendParts(entry.BeginData(nil, 1), &entry.Batch{Count: part.Count, Timestamp: 1, Parts: []record.Part{part}}))
-	require.Equal(s.t, before+record.Position(len(records)), s.m.Next)
+	appended := int64(1)
+	if s.hasFrames { // a frame must tell the times of its batches apart
+		appended += int64(before)
+	}
+	s.do(entry.AppendParts(entry.BeginData(nil, 1), &entry.Batch{Count: part.Count, Timestamp: appended, Parts: []record.Part{part}}))
+	require.Equal(s.t, before+record.Position(part.Count), s.m.Next)
 }
 
 // trim deletes the records of a partition below an offset. As the leader does, it puts the floor at the first record that stays.
@@ -105,7 +122,10 @@ func (s *store) number() manifest.Number {
 }
 
 func (s *store) task() *pack.Task {
-	return &pack.Task{Rules: manifest.Rules(s.m.Rule).Frozen(), Planned: s.m.Applied, Pace: noPause, NextNumber: s.number, PackBytes: 4 << 20}
+	return &pack.Task{
+		Rules: manifest.Rules(s.m.Rule).Frozen(), Planned: s.m.Applied, Pace: noPause, NextNumber: s.number, PackBytes: 4 << 20,
+		SplitsChunks: s.hasFrames,
+	}
 }
 
 func noPause() error { return nil }
@@ -122,7 +142,7 @@ func (s *store) swap(swap manifest.Swap, err error) {
 func (s *store) flush() {
 	for from := s.View().Packed; from < s.m.Next; from = s.View().Packed {
 		task := s.task()
-		s.swap(s.Packs.Flush(task, s.Unpacked(max(from, s.View().Lowest), s.m.Next, task.Rules), from, s.m.Next, pack.FlushBytes))
+		s.swap(s.Packs.Flush(task, s.UnpackedAsStored(max(from, s.View().Lowest), s.m.Next, task.Rules), from, s.m.Next, pack.FlushBytes))
 	}
 }
 

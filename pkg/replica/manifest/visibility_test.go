@@ -3,6 +3,7 @@ package manifest_test
 import (
 	"io/fs"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
@@ -49,6 +50,39 @@ func TestAReadEndsAtTheEndAndHidesErasedRecords(t *testing.T) {
 
 	hole := record.Batch{First: 2, Position: 102, Count: 9}
 	require.Equal(t, []record.Batch{{First: 2, Position: 102, Count: 1}}, m.Visibility(manifest.Partition{ID: 1, Next: 3}).ShowAll([]record.Batch{hole}))
+}
+
+func TestAFrameLeavesOnlyIfAllItsRecordsAreShownAsStored(t *testing.T) {
+	frame := manifest.Frame{Offsets: manifest.Range{From: 10, To: 20}, Count: 10, Position: 110}
+	type question struct {
+		manifest.Manifest
+		manifest.Partition
+		frame   manifest.Frame
+		wanted  manifest.Range
+		revived record.Offset
+	}
+	ask := func(change func(*question)) bool {
+		// Each limit touches the frame.
+		q := question{frame: frame, wanted: frame.Offsets, revived: 10}
+		q.Partition = manifest.Partition{ID: 1, Next: 20, Floor: 110, Nulls: manifest.Nulls{End: 10}}
+		q.Erasures = slices.Concat(erasureOf(1, 9), erasureOf(1, 20), erasureOf(2, 15))
+		change(&q)
+		return q.Visibility(q.Partition).WithRevived(q.revived).ShowsAsStored(q.frame, q.wanted)
+	}
+	require.True(t, ask(func(*question) {}))
+	for name, change := range map[string]func(*question){
+		"its first record is erased": func(q *question) { q.Erasures = erasureOf(1, 10) },
+		"its last record is erased":  func(q *question) { q.Erasures = erasureOf(1, 19) },
+		"the floor":                  func(q *question) { q.Floor++ },
+		"the partition's end":        func(q *question) { q.Next-- },
+		"the range's start":          func(q *question) { q.wanted.From++ },
+		"the range's end":            func(q *question) { q.wanted.To-- },
+		"a null value":               func(q *question) { q.Nulls.End++ },
+		"a revived value":            func(q *question) { q.revived++ },
+		"a hole":                     func(q *question) { q.frame.Count-- },
+	} {
+		require.False(t, ask(change), name)
+	}
 }
 
 func TestOlderFilesHideTheErasuresOfAllTimes(t *testing.T) {
