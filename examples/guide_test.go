@@ -87,7 +87,7 @@ func TestTheGuidesCode(t *testing.T) {
 }
 
 func produceAll(ctx context.Context, topic *client.Topic, values [][]byte) error {
-	p, err := topic.Producer(ctx, client.DefaultWindow)
+	p, err := topic.Producer(ctx, 0)
 	if err != nil {
 		return err
 	}

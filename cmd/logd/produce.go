@@ -71,7 +71,7 @@ produce -topic orders -expected-offset 42 paid shipped`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			connect := cli.ConnectFlags(fs, env, cli.Sidecar)
 			format := cli.FormatFlag(fs)
-			window := fs.Int("window", 0, "largest `number` of records in flight. Default: as many as fit into 8 MiB")
+			window := fs.Int("window", 0, "largest `number` of records in flight. Default: as many as fit into 8 MiB,\nor 1024 of those with a due time, priority, id or partition")
 			topic := topicFlag(fs, "`topic` to append to"+defaultTopicUsage)
 			expected := fs.Uint64("expected-offset", 0, "append only if the first record gets this `offset`; needs -topic. Default: any")
 			keepsPartitions := fs.Bool("keep-partitions", true, "with -input json: append each record to the partition that its line names.\nfalse: to the partition of its key. Default: true")

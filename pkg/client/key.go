@@ -45,7 +45,9 @@ func (k Key) Get(ctx context.Context) (*logv1.Record, error) {
 }
 
 // Find is like Get, but also returns the record's partition if there are several. [Key.IfFound] takes the result.
-func (k Key) Find(ctx context.Context) (*logv1.KeyResult, error) { return k.findAlone(ctx) }
+func (k Key) Find(ctx context.Context) (*logv1.KeyResult, error) {
+	return k.topic.client.gets.find(ctx, k)
+}
 
 // findAlone is Find with calls of its own.
 func (k Key) findAlone(ctx context.Context) (*logv1.KeyResult, error) {

@@ -16,6 +16,8 @@ const (
 	// MetadataStreamWaits is "true" in the header of ProduceBatchStream if the server slows its streams down while they
 	// have too much in flight. A node without it may end them with OVERLOADED instead.
 	MetadataStreamWaits = "logd-stream-waits"
+	// MetadataDirect is "true" in the header of a node's response to Keys.GetMany if no proxy has passed the call on.
+	MetadataDirect = "logd-direct"
 
 	// MetadataPrincipal is the principal on whose behalf a proxy calls, percent-encoded. Nodes trust this value only
 	// from proxies, so a proxy never forwards what a client sends under this name.

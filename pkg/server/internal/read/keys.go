@@ -5,6 +5,8 @@ import (
 	"errors"
 	"time"
 
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
 
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
@@ -14,6 +16,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/pack"
 	"github.com/logd-io/logd/pkg/server/internal/call"
 	"github.com/logd-io/logd/pkg/server/internal/progress"
+	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
 // keyCall is a read of the service Keys.
@@ -41,6 +44,10 @@ func (s *Service) Key(history bool) func(context.Context, *call.Frame) (*call.Fr
 
 // GetManyKeys handles Keys.GetMany.
 func (s *Service) GetManyKeys(ctx context.Context, in *call.Frame) (*call.Frame, error) {
+	// An older proxy passes this method through, past its client's session. The Go client must be able to tell that.
+	if call.CallerOf(ctx).Identity.Role != tlsconf.RoleProxy {
+		_ = grpc.SetHeader(ctx, metadata.Pairs(record.MetadataDirect, "true")) // fails only if the caller has gone
+	}
 	return s.keyForClient(ctx, in, parseGetMany)
 }
 
