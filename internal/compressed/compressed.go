@@ -15,33 +15,14 @@ import (
 // Slack is spare capacity that lets Decode copy in whole words. Decode works without it, but is slower.
 const Slack = 16
 
-// windowBytes is how far back a frame may refer. An encoder holds about that much memory.
-const windowBytes = 256 << 10
-
 // ErrCorrupt means that frames do not decode, fail their checksum, or have another size than was stated.
 var ErrCorrupt = errors.New("compressed records are corrupt")
 
-// maxEncoders limits how many frames a process compresses at once. Eight keep up with several GiB a second.
-const maxEncoders = 8
-
-// The process has one encoder and one decoder. Each serves a limited number of calls at once, which bounds its memory.
+// decoder serves a limited number of calls at once, which bounds its memory. It takes little until it is used.
 //
-// They are made when the program starts, since each holds a channel. A channel that is made in a test with virtual time
-// could not be used in any other test.
-var (
-	encoder = newEncoder()
-	decoder = newDecoder()
-)
-
-func newEncoder() *zstd.Encoder {
-	e, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithAllLitEntropyCompression(true),
-		zstd.WithEncoderConcurrency(min(runtime.GOMAXPROCS(0), maxEncoders)), zstd.WithWindowSize(windowBytes), zstd.WithLowerEncoderMem(true))
-	if err != nil {
-		panic(err) // only wrong options fail
-	}
-	e.EncodeAll([]byte{0}, nil) // the first frame makes the channel
-	return e
-}
+// It is made when the program starts, since it holds a channel. A channel that is made in a test with virtual time could
+// not be used in any other test.
+var decoder = newDecoder()
 
 // newDecoder returns a decoder that never writes beyond the capacity of its output, whatever size a frame claims.
 func newDecoder() *zstd.Decoder {
@@ -54,11 +35,6 @@ func newDecoder() *zstd.Decoder {
 
 // MaxBytes returns a size that the frame of so many bytes cannot exceed.
 func MaxBytes(size int) int { return size + size>>8 + 64 }
-
-// Append appends one frame with the records to dst. The frame has a checksum, and depends only on the records.
-func Append(dst, records []byte) []byte {
-	return encoder.EncodeAll(records, dst)
-}
 
 // Decode fills dst with the contents of one or more frames, which must have exactly len(dst) bytes. It may overwrite up
 // to Slack bytes of dst's spare capacity. Its errors wrap ErrCorrupt.

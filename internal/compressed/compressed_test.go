@@ -35,6 +35,22 @@ func TestFramesDecodeToTheirRecords(t *testing.T) {
 	}
 }
 
+func TestFramesMayEndAtAnyPlaceInABlock(t *testing.T) {
+	const block = 64 << 10
+	records := sample(rand.New(rand.NewPCG(7, 8)), 16*block, 1)
+	for _, size := range []int{block - 1, block, block + 1, 2 * block, 16 * block} {
+		frame := compressed.Append([]byte("before"), records[:size])
+		frame, hasPrefix := bytes.CutPrefix(frame, []byte("before"))
+		require.True(t, hasPrefix)
+		require.LessOrEqual(t, len(frame), compressed.MaxBytes(size))
+		got := make([]byte, size)
+		require.NoError(t, compressed.Decode(got, frame))
+		require.Equal(t, records[:size], got)
+		frame[len(frame)/2] ^= 1
+		require.ErrorIs(t, compressed.Decode(got, frame), compressed.ErrCorrupt)
+	}
+}
+
 func TestSeveralFramesDecodeAsOne(t *testing.T) {
 	frames := compressed.Append(compressed.Append(nil, []byte("first, ")), []byte("second"))
 	got := make([]byte, len("first, second"))

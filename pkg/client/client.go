@@ -14,7 +14,9 @@ import (
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/experimental"
 
+	"github.com/logd-io/logd/internal/rpc/buffers"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 
@@ -48,6 +50,12 @@ func (c *Client) redial(more ...grpc.DialOption) (*Client, error) {
 // maxResponseBytes replaces gRPC's limit of 4 MiB, at which a reader would stop before a large record of a Kafka client.
 const maxResponseBytes = 16 << 20
 
+// The sizes of a connection's read buffer.
+const (
+	plainReadBytes  = 256 << 10 // a large response in one system call; on a socket, gRPC holds the buffer only while it has content
+	secureReadBytes = 32 << 10  // gRPC's default, since TLS returns at most 16 KiB at a time
+)
+
 // Target converts an address to a target for grpc.NewClient. The address is host:port, or a unix socket
 // as unix:///path or /path.
 func Target(address string) (string, error) {
@@ -76,8 +84,10 @@ func Dial(address string, conf *tls.Config, opts ...grpc.DialOption) (*Client, e
 		return nil, err
 	}
 	creds := insecure.NewCredentials()
+	readBytes := plainReadBytes
 	if conf != nil {
 		creds = credentials.NewTLS(conf)
+		readBytes = secureReadBytes
 	}
 	conn, err := grpc.NewClient(target, slices.Concat([]grpc.DialOption{
 		grpc.WithTransportCredentials(creds),
@@ -86,6 +96,8 @@ func Dial(address string, conf *tls.Config, opts ...grpc.DialOption) (*Client, e
 		grpc.WithDisableServiceConfig(),
 		grpc.WithDisableRetry(),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxResponseBytes)),
+		grpc.WithReadBufferSize(readBytes),
+		experimental.WithBufferPool(&buffers.Pool), // gRPC's own pool clears the buffer of each frame
 		// A server that restarts is back in a moment. By default, gRPC's pause between attempts grows to
 		// two minutes.
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: reconnectBackoff(), MinConnectTimeout: 20 * time.Second}),

@@ -1,4 +1,4 @@
-// Package bulktls lets a TLS connection send a large write with few system calls.
+// Package bulktls lets a TLS connection send a large write, and receive a backlog, with few system calls.
 //
 // crypto/tls makes a system call for each TLS record of 16 KiB. A connection of this package joins the TLS
 // records of one Write, and sends all of them before that Write returns. Here "record" always means a TLS record.

@@ -17,6 +17,7 @@ import (
 
 	"github.com/logd-io/logd/internal/limits/membudget"
 	"github.com/logd-io/logd/internal/net/netlimit"
+	"github.com/logd-io/logd/internal/rpc/burst"
 )
 
 // Values of HTTP/2 (RFC 9113).
@@ -72,6 +73,9 @@ type Conn struct {
 	sendable   list.List // of *stream: the calls that have data and window, and wait for sendWindow or for free space in out
 	encoder    *hpack.Encoder
 	block      headerBlock // what encoder has written
+
+	pace           burst.Pace // of the writes
+	hasLargeWrites bool       // the larger limits apply to out
 }
 
 // phase is the stage of a connection's life. It only increases.

@@ -2,11 +2,12 @@ package rpcserver
 
 // Limits that tests compare with.
 const (
-	MaxUnsentBytes = maxUnsentBytes
-	MaxOutBytes    = maxOutBytes
-	WarningTimeout = warningTimeout
-	ShortLinger    = shortLinger
-	LongLinger     = longLinger
+	MaxUnsentBytes   = maxUnsentBytes
+	MaxOutBytes      = maxOutBytes
+	MaxLargeOutBytes = maxLargeOutBytes
+	WarningTimeout   = warningTimeout
+	ShortLinger      = shortLinger
+	LongLinger       = longLinger
 )
 
 // Usage is what a connection holds.

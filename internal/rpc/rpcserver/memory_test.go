@@ -1,6 +1,7 @@
 package rpcserver_test
 
 import (
+	"io"
 	"strings"
 	"testing"
 	"time"
@@ -76,5 +77,39 @@ func TestAnUnreadResponseCountsAfterItsHandlerHasReturned(t *testing.T) {
 		require.False(t, p.response(p.finish(p.call("Echo"), framed(strings.Repeat("x", 50_000)))).isOver())
 		require.Equal(t, 50_000, b.Usage(membudget.Responses).Reserved)
 		require.Zero(t, b.Usage(membudget.Requests))
+	})
+}
+
+func TestWritesAreLargeOnlyForAFastReaderWithSpareMemory(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		cfg, b := config(), membudget.New(64<<20, nil)
+		cfg.Account = func(credentials.AuthInfo) *membudget.Account { return b.ForConn("") }
+		p := silentPeer(t, cfg).hello()
+		p.setWindow(1 << 30)
+		p.grant(0, 1<<30)
+		p.call("Flood")
+		// waitingAfter reads so many bytes, and returns how many then wait behind the blocked write.
+		waitingAfter := func(size int64) int {
+			_, err := io.CopyN(io.Discard, p.conn, size)
+			require.NoError(t, err)
+			return p.usage().Out
+		}
+		require.Less(t, waitingAfter(10<<20), rpcserver.MaxOutBytes)
+
+		waiting := waitingAfter(15 << 20)
+		require.Greater(t, waiting, rpcserver.MaxOutBytes)
+		require.Less(t, waiting, rpcserver.MaxLargeOutBytes)
+		require.Greater(t, b.Usage(membudget.Streams).Reserved, rpcserver.MaxLargeOutBytes)
+
+		others := b.For("").Reserve(membudget.Streams)
+		others.Set(48 << 20)
+		require.Less(t, waitingAfter(2<<20), rpcserver.MaxOutBytes)
+		others.Release()
+		require.Greater(t, waitingAfter(2<<20), rpcserver.MaxOutBytes)
+
+		time.Sleep(3 * time.Second)
+		require.Less(t, waitingAfter(2<<20), rpcserver.MaxOutBytes)
+		p.server.Close()
+		require.Zero(t, b.Usage(membudget.Streams).Reserved)
 	})
 }

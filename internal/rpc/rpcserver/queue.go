@@ -1,6 +1,8 @@
 package rpcserver
 
 import (
+	"cmp"
+
 	"google.golang.org/grpc/mem"
 
 	"github.com/logd-io/logd/internal/rpc/buffers"
@@ -11,6 +13,8 @@ type queue struct {
 	buf   *[]byte // nil: empty
 	start int     // the bytes before it have been consumed
 	peak  int     // the greatest length since the queue was last empty; then a guess of the next
+
+	maxGuess int // replaces maxGuessBytes, unless it is 0
 }
 
 // bytes returns the content, which is valid until the queue changes.
@@ -47,7 +51,7 @@ func (q *queue) extend(n int) []byte {
 	size := len(old) + n
 	switch {
 	case q.buf == nil:
-		q.buf = buffers.Pool.Get(max(size, min(q.peak, maxGuessBytes), buffers.MinPooled))
+		q.buf = buffers.Pool.Get(max(size, min(q.peak, cmp.Or(q.maxGuess, maxGuessBytes)), buffers.MinPooled))
 		q.peak = 0
 	case q.start+size <= cap(*q.buf):
 	case size <= cap(*q.buf)/2:

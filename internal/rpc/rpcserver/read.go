@@ -72,7 +72,7 @@ func (c *Conn) readPreface(frames *http2.Framer) error {
 func (c *Conn) lockForFrame() error {
 	c.mu.Lock()
 	// Flow control does not limit the responses to pings and settings, so a client that never reads could fill the memory.
-	for c.out.len() >= maxOutBytes && c.phase < phaseClosed {
+	for c.isOutFull() && c.phase < phaseClosed {
 		c.progress.Wait()
 	}
 	if c.phase == phaseClosed {

@@ -14,6 +14,9 @@ const (
 	writeBytes = 96 << 10
 	// The reader pauses while out has maxOutBytes. A client that does not read thus gets no more responses to hold.
 	maxOutBytes = 128 << 10
+	// largeWriteBytes and maxLargeOutBytes replace these limits while a client reads fast, and the budget has spare memory.
+	largeWriteBytes  = 480 << 10
+	maxLargeOutBytes = 512 << 10
 	// maxYields limits how often the writer lets other goroutines go first.
 	maxYields = 6
 )
@@ -59,8 +62,45 @@ func (c *Conn) putGoAway(lastStream uint32, code http2.ErrCode, why string) {
 	copy(payload[8:], why)
 }
 
+// outLimits returns the sizes of out at which DATA frames wait, and at which the reader does. mu is held.
+func (c *Conn) outLimits() (data, all int) {
+	if c.hasLargeWrites {
+		return largeWriteBytes, maxLargeOutBytes
+	}
+	return writeBytes, maxOutBytes
+}
+
+// isOutFull returns whether the reader must wait for the writer. mu is held.
+func (c *Conn) isOutFull() bool {
+	_, limit := c.outLimits()
+	return c.out.len() >= limit
+}
+
 // hasFreeSpace returns whether a DATA frame may be added to out. mu is held.
-func (c *Conn) hasFreeSpace() bool { return c.sendWindow > 0 && c.out.len() < writeBytes }
+func (c *Conn) hasFreeSpace() bool {
+	limit, _ := c.outLimits()
+	return c.sendWindow > 0 && c.out.len() < limit
+}
+
+// chooseWriteSize sets the limits for the write that follows one of size bytes. out is empty, and mu is held.
+func (c *Conn) chooseWriteSize(size int) {
+	if size > maxFrameBytes { // smaller writes would gain nothing, and need not read the clock
+		c.pace.Note(size)
+	}
+	c.hasLargeWrites = c.pace.IsFast() && c.account.HasSpare(membudget.Streams)
+	_, c.out.maxGuess = c.outLimits()
+}
+
+// memoryOfWrite returns what to reserve during the write of frames. If the write blocks, out fills again. mu is held.
+func (c *Conn) memoryOfWrite(frames *queue) int {
+	switch {
+	case c.hasLargeWrites:
+		return frames.capacity() + maxLargeOutBytes
+	case frames.len() > maxFrameBytes, frames.capacity() > maxOutBytes:
+		return 2 * frames.capacity()
+	}
+	return 0
+}
 
 // pump lets the sendable calls take turns at adding a frame, while there is free space. mu is held.
 func (c *Conn) pump() {
@@ -87,14 +127,16 @@ func (c *Conn) write() {
 	for c.out.len() > 0 && c.phase < phaseClosed {
 		c.gather()
 		frames := c.out.take()
+		size := frames.len()
+		c.chooseWriteSize(size)
+		needed := c.memoryOfWrite(&frames)
 		c.pump()
 		c.progress.Signal()
 		// The write may block on a slow client, and must not stop the reader and the handlers. isWriting keeps the order.
 		c.mu.Unlock()
-		size := frames.len()
 		memory := c.account.Reserve(membudget.Streams)
-		if size > maxFrameBytes {
-			memory.Set(2 * frames.capacity()) // if the write blocks, out fills again
+		if needed > 0 {
+			memory.Set(needed)
 		}
 		_, err := c.in.conn.Write(frames.bytes())
 		frames.release()

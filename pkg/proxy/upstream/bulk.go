@@ -9,13 +9,13 @@ import (
 	"github.com/logd-io/logd/internal/net/bulktls"
 )
 
-// bulkCreds are credentials whose connections send a large batch with few system calls.
+// bulkCreds are credentials whose connections send and receive a large batch with few system calls.
 type bulkCreds struct {
 	credentials.TransportCredentials
 }
 
 func (c bulkCreds) ClientHandshake(ctx context.Context, authority string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	below, above := bulktls.Layers(raw)
+	below, above := bulktls.Layers(bulktls.ReadAhead(raw))
 	secure, info, err := c.TransportCredentials.ClientHandshake(ctx, authority, below)
 	if err != nil {
 		return nil, nil, err

@@ -12,9 +12,11 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/connectivity"
+	"google.golang.org/grpc/experimental"
 	"google.golang.org/grpc/keepalive"
 
 	"github.com/logd-io/logd/internal/net/bulktls"
+	"github.com/logd-io/logd/internal/rpc/buffers"
 	"github.com/logd-io/logd/internal/wait"
 )
 
@@ -88,6 +90,7 @@ func open(id, addr string, cfg Config) (*Node, error) {
 		grpc.WithMaxHeaderListSize(maxHeaderBytes),
 		grpc.WithReadBufferSize(0), // TLS buffers each record already
 		grpc.WithWriteBufferSize(bulktls.WriteBufferBytes),
+		experimental.WithBufferPool(&buffers.Pool), // gRPC's own pool clears the buffer of each frame
 		grpc.WithInitialWindowSize(streamWindowBytes),
 		grpc.WithInitialConnWindowSize(connWindowBytes),
 		grpc.WithIdleTimeout(0),         // a node without calls is still watched for its state
