@@ -281,3 +281,48 @@ func TestAFetchWithoutMarkersReadsAGapOnce(t *testing.T) {
 	r.fill("orders", "after the gap")
 	require.Contains(t, string(fetch().Records), "after the gap")
 }
+
+// A response that ends within a stored batch makes the next fetch read and decompress that batch again.
+func TestBulkFetchesAreFullAndCutNoBatch(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		batchRecords int
+		compression  logv1.Compression
+	}{
+		"small batches":    {300, client.NoCompression},
+		"large batches":    {2300, client.NoCompression},
+		"small compressed": {300, client.Zstd},
+		"large compressed": {2300, client.Zstd},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := startKafkaReads(t, func(*replica.Config) {})
+			call(r.orders.CreateWith(r.ctx, client.TopicSettings{Compression: &tc.compression})).ok(t)
+			part := r.orders.Part()
+			for i := range tc.batchRecords {
+				part.Records = append(part.Records, &logv1.Record{Value: fmt.Appendf(nil, "%100d", i)})
+			}
+			var total int64
+			for ; total < 35_000; total += int64(tc.batchRecords) {
+				call(r.root.ProduceBatch(r.ctx, &logv1.ProduceBatchRequest{Parts: []*logv1.TopicRecords{part}})).ok(t)
+			}
+			requireWholeBatches := func() {
+				for offset := int64(0); offset < total; {
+					got := call(r.kafka.FetchPartitions(r.forAlice, &nodev1.FetchPartitionsRequest{
+						MinBytes: 1, MaxBytes: 3 * mib, Capacity: 3 * mib, Version: 12, Topics: [][]byte{[]byte("orders")},
+						Partitions: []*nodev1.FetchPartitionsRequest_Partition{{Offset: offset, MaxBytes: mib}},
+					})).ok(t)
+					require.NotEmpty(t, got.Records)
+					require.LessOrEqual(t, len(got.Records), mib)
+					offset = int64(got.Partitions[0].AfterRecords)
+					require.Zero(t, offset%int64(tc.batchRecords))
+					if offset < total {
+						require.Greater(t, len(got.Records), mib*3/4)
+					}
+				}
+			}
+			requireWholeBatches()
+			r.packAll()
+			requireWholeBatches()
+		})
+	}
+}

@@ -2,10 +2,13 @@ package consume
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
+	"net"
 	"slices"
 	"time"
 
+	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
@@ -18,18 +21,37 @@ import (
 // partitionsWork is how long a node may work on a fetch of partitions, beyond its wait and AttemptTimeout.
 const partitionsWork = time.Second
 
-// FetchedPartitions is a node's response. It has a partition for each requested one, and their sizes add up to Records.
-type FetchedPartitions struct {
-	nodev1.FetchPartitionsResponse
-	message relay.ReceivedMessage
+// ScatteredPartitions is a node's response to a fetch of partitions. Its records stay in the many small buffers in which
+// they have arrived. Joining those would cost a copy, and twice the memory.
+type ScatteredPartitions struct {
+	// Summary is the response without its records. It has a partition for each requested one.
+	Summary nodev1.FetchPartitionsResponse
+	// Records has the pieces of each of those partitions. No piece is empty.
+	Records []net.Buffers
+	// Size is the number of bytes in Records.
+	Size int
+
+	message mem.BufferSlice
+}
+
+// Memory returns how many bytes Free releases.
+func (s *ScatteredPartitions) Memory() (bytes int) {
+	for _, buf := range s.message {
+		bytes += cap(buf.ReadOnlyData())
+	}
+	return bytes
 }
 
 // Free releases the memory of Records.
-func (f *FetchedPartitions) Free() { f.message.Free() }
+func (s *ScatteredPartitions) Free() {
+	s.message.Free()
+	s.message = nil
+	s.Records = nil
+}
 
-// FetchPartitions reads for a Kafka client, in its session. It changes the request's position and wait. It prefers the
+// FetchScattered reads for a Kafka client, in its session. It changes the request's position and wait. It prefers the
 // follower that *servedBy names, and sets that as Consume does. The caller counts rates and memory.
-func (svc *Service) FetchPartitions(ctx context.Context, principal string, req *nodev1.FetchPartitionsRequest, servedBy *string) (*FetchedPartitions, error) {
+func (svc *Service) FetchScattered(ctx context.Context, principal string, req *nodev1.FetchPartitionsRequest, servedBy *string) (*ScatteredPartitions, error) {
 	s, _, err := svc.sessions.Of(ctx, principal)
 	if err != nil {
 		return nil, err
@@ -44,7 +66,7 @@ func (svc *Service) FetchPartitions(ctx context.Context, principal string, req *
 	r.servedBy = servedBy
 	r.extraTime = maxWait + partitionsWork
 	r.prefer(*servedBy)
-	got := new(FetchedPartitions)
+	got := new(ScatteredPartitions)
 	err = withinCallRate(ctx, func() error {
 		return r.tryNodes(ctx, func(ctx context.Context, up route.Upstream, _ bool) error {
 			// Rounding down would end the wait early.
@@ -56,13 +78,13 @@ func (svc *Service) FetchPartitions(ctx context.Context, principal string, req *
 		got.Free()
 		return nil, s.Explain(err)
 	}
-	s.Confirm(record.Position(got.GetPosition()), false, 0)
+	s.Confirm(record.Position(got.Summary.GetPosition()), false, 0)
 	return got, nil
 }
 
 // fetchPartitionsFrom asks one node. If that leaves the table meanwhile, it returns errClosed at once, so that a frozen
 // follower does not hold the fetch for all of its wait.
-func (r *reader) fetchPartitionsFrom(ctx context.Context, up route.Upstream, req *nodev1.FetchPartitionsRequest, got *FetchedPartitions) error {
+func (r *reader) fetchPartitionsFrom(ctx context.Context, up route.Upstream, req *nodev1.FetchPartitionsRequest, got *ScatteredPartitions) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer r.svc.leaving.notify(r, up, func() { cancel(errClosed) })()
@@ -99,23 +121,54 @@ func (r *reader) prefer(id string) {
 }
 
 // decode parses the message without copying its records, which are its first field.
-func (f *FetchedPartitions) decode(partitions int) error {
-	message := f.message.Bytes()
-	num, typ, tagSize := protowire.ConsumeTag(message)
+func (s *ScatteredPartitions) decode(partitions int) error {
+	prefix := make([]byte, 2*binary.MaxVarintLen64)
+	prefix = prefix[:s.message.CopyTo(prefix)]
+	num, typ, tagSize := protowire.ConsumeTag(prefix)
 	if num != 1 || typ != protowire.BytesType {
 		return record.ErrMalformedFetch
 	}
-	records, size := protowire.ConsumeBytes(message[tagSize:])
-	if size < 0 || proto.Unmarshal(message[tagSize+size:], &f.FetchPartitionsResponse) != nil {
+	size, lengthSize := protowire.ConsumeVarint(prefix[tagSize:])
+	if lengthSize < 0 || size > uint64(s.message.Len()-tagSize-lengthSize) {
 		return record.ErrMalformedFetch
 	}
-	f.Records = records
+	s.Size = int(size)
+	rest := make(net.Buffers, 0, len(s.message))
+	for _, buf := range s.message {
+		if buf.Len() > 0 {
+			rest = append(rest, buf.ReadOnlyData())
+		}
+	}
+	takeBytes(&rest, tagSize+lengthSize)
+	records := takeBytes(&rest, s.Size)
+	if proto.Unmarshal(slices.Concat(rest...), &s.Summary) != nil {
+		return record.ErrMalformedFetch
+	}
 	var total uint64
-	for _, p := range f.GetPartitions() {
+	for _, p := range s.Summary.GetPartitions() {
 		total += uint64(p.GetSize())
 	}
-	if len(f.GetPartitions()) != partitions || total != uint64(len(records)) {
+	if len(s.Summary.GetPartitions()) != partitions || total != size {
 		return record.ErrMalformedFetch
 	}
+	s.Records = make([]net.Buffers, partitions)
+	for i, p := range s.Summary.GetPartitions() {
+		s.Records[i] = takeBytes(&records, int(p.GetSize()))
+	}
 	return nil
+}
+
+// takeBytes removes the first n bytes of some pieces, which must have that many, and returns them without a copy.
+func takeBytes(pieces *net.Buffers, n int) (taken net.Buffers) {
+	for n > 0 {
+		first := (*pieces)[0]
+		if n < len(first) {
+			(*pieces)[0] = first[n:]
+			return append(taken, first[:n])
+		}
+		*pieces = (*pieces)[1:]
+		taken = append(taken, first)
+		n -= len(first)
+	}
+	return taken
 }

@@ -1,6 +1,8 @@
 package relay
 
 import (
+	"slices"
+
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/encoding/proto"
@@ -35,9 +37,15 @@ func (c codec) Marshal(v any) (mem.BufferSlice, error) {
 }
 
 func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
-	if m, ok := v.(*ReceivedMessage); ok {
+	switch m := v.(type) {
+	case *ReceivedMessage:
 		m.Free()
 		m.buf = data.MaterializeToBuffer(&buffers.Pool) // copies only what came in several buffers
+		return nil
+	case *mem.BufferSlice: // the message stays in the buffers in which it has arrived, and the caller frees them
+		m.Free()
+		data.Ref()
+		*m = slices.Clone(data)
 		return nil
 	}
 	return c.protobuf.Unmarshal(data, v)

@@ -9,7 +9,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/logd-io/logd/internal/limits/membudget"
-	"github.com/logd-io/logd/internal/rpc/buffers"
 	"github.com/logd-io/logd/internal/rpc/kafkaerr"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/proxy/consume"
@@ -20,8 +19,6 @@ const (
 	fetchCallWait = 2 * time.Second
 	// fetchMinDelay is how long a request may wait for its rate or for memory, however short its own wait is.
 	fetchMinDelay = 500 * time.Millisecond
-	// fetchItemBytes is more than a response needs for itself, a topic or a partition, besides names and records.
-	fetchItemBytes = 48
 )
 
 // fetchState is what a connection keeps between its Fetch requests. The zero value is ready.
@@ -66,14 +63,14 @@ func (r *request) fetch(ctx context.Context, req *kmsg.FetchRequest) (response, 
 			return nil, err
 		}
 		r.conn.fetches.backlogAt = ""
+		r.conn.ahead.drop()
 		return f.refuse(r.readFailureCode(ctx, err)), nil
 	}
-	defer got.Free()
 	if f.conn.fetches.backlogAt != "" { // a client that takes only one response needs nothing more
 		f.readAhead(got)
 	}
 	f.remember(got)
-	r.Relay.Rates.ChargeStreamed(r.principal, len(got.GetRecords()))
+	r.Relay.Rates.ChargeStreamed(r.principal, got.Size)
 	return f.respond(got), nil
 }
 
@@ -124,7 +121,7 @@ func (r *request) newFetchCall(ctx context.Context, req *kmsg.FetchRequest) (*fe
 
 // poll asks the nodes until a response is ready, or the client's wait is over. It holds no memory while it waits for
 // records.
-func (f *fetchCall) poll(ctx context.Context) (*consume.FetchedPartitions, error) {
+func (f *fetchCall) poll(ctx context.Context) (*consume.ScatteredPartitions, error) {
 	mayRead, err := f.Relay.Rates.WaitRead(ctx, f.principal, f.maxDelay())
 	if err != nil {
 		return nil, err
@@ -153,19 +150,19 @@ func (f *fetchCall) poll(ctx context.Context) (*consume.FetchedPartitions, error
 		if err != nil {
 			return nil, err
 		}
-		switch needed := int(got.GetNeededCapacity()); {
+		switch needed := int(got.Summary.GetNeededCapacity()); {
 		case needed > capacity:
 			capacity = f.reserve(ctx, needed)
 			if capacity < needed {
 				return got, nil // the client asks again, and another partition then goes first
 			}
 			f.node.MinBytes = min(f.node.MinBytes, 1) // the node has found enough
-		case got.GetIsReady() || !f.node.CanWait:
+		case got.Summary.GetIsReady() || !f.node.CanWait:
 			return got, nil
 		default:
 			capacity = 0
 			f.memory.Release()
-			if !got.GetHasMore() {
+			if !got.Summary.GetHasMore() {
 				f.servedBy = "" // a node that is cut off from the leader would keep the client waiting
 			}
 		}
@@ -175,22 +172,22 @@ func (f *fetchCall) poll(ctx context.Context) (*consume.FetchedPartitions, error
 
 func (f *fetchCall) maxDelay() time.Duration { return max(time.Until(f.deadline), fetchMinDelay) }
 
-func (f *fetchCall) ask(ctx context.Context, capacity int, wait time.Duration) (*consume.FetchedPartitions, error) {
+func (f *fetchCall) ask(ctx context.Context, capacity int, wait time.Duration) (*consume.ScatteredPartitions, error) {
 	f.node.Capacity = uint32(capacity)
 	f.node.WaitMs = uint32(max(wait+time.Millisecond-1, 0).Milliseconds())
-	return f.Reads.FetchPartitions(ctx, f.principal, &f.node, &f.servedBy)
+	return f.Reads.FetchScattered(ctx, f.principal, &f.node, &f.servedBy)
 }
 
 // remember prepares the connection's next request.
-func (f *fetchCall) remember(got *consume.FetchedPartitions) {
+func (f *fetchCall) remember(got *consume.ScatteredPartitions) {
 	state := &f.conn.fetches
 	state.backlogAt = ""
 	if hasBacklog(got) {
 		state.backlogAt = f.servedBy
 	}
 	state.first = nil
-	if got.NextFirst != nil {
-		p := f.node.Partitions[got.GetNextFirst()%uint32(len(f.node.Partitions))]
+	if got.Summary.NextFirst != nil {
+		p := f.node.Partitions[got.Summary.GetNextFirst()%uint32(len(f.node.Partitions))]
 		state.first = new(f.topics.keyOf(p))
 	}
 	state.backlogs.note(f, got)
@@ -198,61 +195,10 @@ func (f *fetchCall) remember(got *consume.FetchedPartitions) {
 
 // hasBacklog reports whether the node of a response should serve the next one too. Another node may be able to serve a
 // partition that has failed.
-func hasBacklog(got *consume.FetchedPartitions) bool { return got.GetHasMore() && !hasFailure(got) }
-
-func hasFailure(got *consume.FetchedPartitions) bool {
-	return slices.ContainsFunc(got.GetPartitions(), func(p *nodev1.FetchPartitionsResponse_Partition) bool { return p.GetError() != nil })
+func hasBacklog(got *consume.ScatteredPartitions) bool {
+	return got.Summary.GetHasMore() && !hasFailure(got)
 }
 
-// newResponse returns a response with every requested partition, whose offsets are -1 (KF8). It also returns the
-// partitions of all topics as one slice.
-func (f *fetchCall) newResponse() (*kmsg.FetchResponse, []kmsg.FetchResponseTopicPartition) {
-	resp := &kmsg.FetchResponse{Version: f.version}
-	blank := kmsg.NewFetchResponseTopicPartition()
-	blank.HighWatermark = -1
-	blank.RecordBatches = []byte{} // some clients fail on null
-	all := make([]kmsg.FetchResponseTopicPartition, 0, len(f.node.Partitions))
-	for _, t := range f.asked.Topics {
-		start := len(all)
-		for i := range t.Partitions {
-			blank.Partition = t.Partitions[i].Partition
-			all = append(all, blank)
-		}
-		resp.Topics = append(resp.Topics, kmsg.FetchResponseTopic{Topic: t.Topic, TopicID: t.TopicID, Partitions: all[start:]})
-	}
-	return resp, all
-}
-
-func (f *fetchCall) refuse(code int16) response {
-	resp, all := f.newResponse()
-	for i := range all {
-		all[i].ErrorCode = code
-	}
-	return resp
-}
-
-func (f *fetchCall) respond(got *consume.FetchedPartitions) response {
-	resp, all := f.newResponse()
-	records := got.GetRecords()
-	size := len(records) + fetchItemBytes*(1+len(resp.Topics)+len(all))
-	for i := range resp.Topics {
-		size += len(resp.Topics[i].Topic)
-	}
-	for i, p := range got.GetPartitions() {
-		out := &all[f.indexes[i]]
-		if err := kafkaerr.FromProto(p.GetError()); err != nil {
-			out.ErrorCode = f.code(err, f.topicInLog(&f.asked.Topics[f.node.Partitions[i].GetTopic()]))
-			continue
-		}
-		out.HighWatermark = int64(p.GetNext())
-		out.LastStableOffset = out.HighWatermark
-		out.LogStartOffset = int64(p.GetLowest())
-		if f.asked.IsolationLevel != 0 {
-			out.AbortedTransactions = []kmsg.FetchResponseTopicPartitionAbortedTransaction{}
-		}
-		out.RecordBatches = records[:p.GetSize()]
-		records = records[p.GetSize():]
-	}
-	buf := buffers.Pool.Get(size)
-	return &encoded{body: resp.AppendTo((*buf)[:0]), free: func() { buffers.Pool.Put(buf) }}
+func hasFailure(got *consume.ScatteredPartitions) bool {
+	return slices.ContainsFunc(got.Summary.GetPartitions(), func(p *nodev1.FetchPartitionsResponse_Partition) bool { return p.GetError() != nil })
 }

@@ -18,25 +18,40 @@ const (
 	aheadLifetime = 250 * time.Millisecond
 	// aheadSkips is how many chances to read ahead a connection skips after a read that was in vain.
 	aheadSkips = 32
+	// aheadQuickTime is how soon a client must be back for two responses to be read ahead. Both must be taken within
+	// aheadLifetime.
+	aheadQuickTime = aheadLifetime / 4
 )
 
 // aheadState is what a connection knows about reading ahead. A client sends its next Fetch only when it has decoded the
-// last response, so it would otherwise take turns with the node. The zero value is ready.
+// last response, so it would otherwise take turns with the node.
+//
+// With one read ahead, the two would still wait for each other at every response: the node could begin the next one only
+// when the client asks, and the client would wait whenever the node needs longer. With two, the node goes straight on.
+// The zero value is ready.
 type aheadState struct {
-	read      *aheadRead // nil: none
-	skipsLeft int
+	reads       []*aheadRead // in the order in which the client should ask for them
+	respondedAt time.Time    // when the connection has last read ahead of a response; zero after a read in vain
+	skipsLeft   int
 }
 
-// aheadRead is a call for the records that a client will probably ask for next.
+// aheadRead is a call for the records that a client will probably ask for.
 type aheadRead struct {
-	req    *nodev1.FetchPartitionsRequest
-	cancel context.CancelFunc
+	plan, nextPlan *aheadPlan
+	cancel         context.CancelFunc
 	// result has no buffer, so its memory has one owner at a time. It is closed when the read has ended.
 	result chan aheadResult
 }
 
+// aheadPlan says what to read. It follows from the response before, so the reads of a connection run one at a time.
+type aheadPlan struct {
+	known chan struct{}                  // closed once the other fields are set
+	req   *nodev1.FetchPartitionsRequest // nil: nothing is worth reading
+	node  string
+}
+
 type aheadResult struct {
-	got    *consume.FetchedPartitions
+	got    *consume.ScatteredPartitions
 	memory membudget.Reservation
 }
 
@@ -47,50 +62,95 @@ func (r *aheadResult) free() {
 	r.memory.Release()
 }
 
-// drop ends a read that no request has used, if there is one.
+// stop ends the reads that no request has used.
+func (s *aheadState) stop() {
+	for _, read := range s.reads {
+		read.cancel()
+	}
+	for _, read := range s.reads {
+		for unused := range read.result {
+			unused.free()
+		}
+	}
+	s.reads = nil
+}
+
+// drop is stop for reads that were in vain.
 func (s *aheadState) drop() {
-	if s.read == nil {
-		return
+	if len(s.reads) > 0 {
+		s.stop()
+		*s = aheadState{skipsLeft: aheadSkips}
 	}
-	s.read.cancel()
-	for unused := range s.read.result {
-		unused.free()
-	}
-	*s = aheadState{skipsLeft: aheadSkips}
+}
+
+// isWorthFollowing reports whether reading ahead of a response is likely to pay.
+func isWorthFollowing(got *consume.ScatteredPartitions) bool {
+	return hasBacklog(got) && got.Size >= aheadMinBytes
 }
 
 // readAhead begins to read what follows a response, if that is likely to pay.
-func (f *fetchCall) readAhead(last *consume.FetchedPartitions) {
+func (f *fetchCall) readAhead(last *consume.ScatteredPartitions) {
 	state := &f.conn.ahead
-	if !hasBacklog(last) || len(last.GetRecords()) < aheadMinBytes {
+	if !isWorthFollowing(last) {
+		state.stop() // a read behind this response has nothing to do
 		return
 	}
 	if state.skipsLeft > 0 {
 		state.skipsLeft--
 		return
 	}
+	depth := 1
+	if time.Since(state.respondedAt) < aheadQuickTime {
+		depth = 2
+	}
+	state.respondedAt = time.Now()
+	for len(state.reads) < depth {
+		memory, ok := f.reserveAhead()
+		if !ok {
+			return
+		}
+		ctx, cancel := context.WithCancel(f.conn.ctx)
+		read := &aheadRead{plan: f.planAhead(last), nextPlan: &aheadPlan{known: make(chan struct{})}, cancel: cancel, result: make(chan aheadResult)}
+		state.reads = append(state.reads, read)
+		go read.run(ctx, f.conn, memory)
+	}
+}
+
+// reserveAhead gets the memory for one more response, if that is spare.
+func (f *fetchCall) reserveAhead() (_ membudget.Reservation, ok bool) {
 	memory := membudget.From(f.conn.ctx).Reserve(membudget.Streams)
-	size := fetchCopies*f.wantedBytes() + frameItemBytes*len(f.node.Partitions)
+	size := fetchMemory(f.wantedBytes()) + frameItemBytes*len(f.node.Partitions)
 	for _, t := range f.topics {
 		size += frameItemBytes + len(t.name)
 	}
 	// As much again must stay spare, or the responses of other clients would shrink for the sake of this one.
 	if !memory.TrySpare(2 * size) {
-		return
+		return memory, false
 	}
 	memory.Set(size)
-	ctx, cancel := context.WithCancel(f.conn.ctx)
-	state.read = &aheadRead{req: f.requestAfter(last), cancel: cancel, result: make(chan aheadResult)}
-	go state.read.run(ctx, f.conn, f.servedBy, memory)
+	return memory, true
 }
 
-// requestAfter predicts the client's next request. The partitions that have got least go first, so that none starves. That
-// includes the one at the end of a full response, which could otherwise get the last few bytes every time.
-func (f *fetchCall) requestAfter(last *consume.FetchedPartitions) *nodev1.FetchPartitionsRequest {
-	results := last.GetPartitions()
+// planAhead returns the plan of a read that follows a response and the reads that have begun already.
+func (f *fetchCall) planAhead(last *consume.ScatteredPartitions) *aheadPlan {
+	if reads := f.conn.ahead.reads; len(reads) > 0 {
+		return reads[len(reads)-1].nextPlan
+	}
+	req := requestAfter(&f.node, last)
+	req.MinBytes = uint32(max(f.asked.MinBytes, 0)) // poll may have lowered it
+	req.Capacity = uint32(f.wantedBytes())
+	plan := &aheadPlan{known: make(chan struct{}), req: req, node: f.servedBy}
+	close(plan.known)
+	return plan
+}
+
+// requestAfter predicts the request that follows a response. The partitions that have got least go first, so that none
+// starves. That includes the one at the end of a full response, which could otherwise get the last few bytes every time.
+func requestAfter(req *nodev1.FetchPartitionsRequest, got *consume.ScatteredPartitions) *nodev1.FetchPartitionsRequest {
+	results := got.Summary.GetPartitions()
 	var waiting []*nodev1.FetchPartitionsRequest_Partition
 	var servedIndexes []int
-	for i, p := range f.node.Partitions {
+	for i, p := range req.GetPartitions() {
 		if results[i].GetSize() > 0 {
 			servedIndexes = append(servedIndexes, i)
 		} else {
@@ -100,25 +160,24 @@ func (f *fetchCall) requestAfter(last *consume.FetchedPartitions) *nodev1.FetchP
 	slices.SortStableFunc(servedIndexes, func(a, b int) int { return cmp.Compare(results[a].GetSize(), results[b].GetSize()) })
 	var served []*nodev1.FetchPartitionsRequest_Partition
 	for _, i := range servedIndexes {
-		p := f.node.Partitions[i]
+		p := req.GetPartitions()[i]
 		served = append(served, &nodev1.FetchPartitionsRequest_Partition{
 			Topic: p.GetTopic(), Partition: p.GetPartition(), Offset: int64(results[i].GetAfterRecords()), MaxBytes: p.GetMaxBytes(),
 		})
 	}
 	return &nodev1.FetchPartitionsRequest{
-		Topics: f.node.Topics, TopicIds: f.node.TopicIds, Partitions: slices.Concat(waiting, served), Version: f.node.Version,
-		MinBytes: uint32(max(f.asked.MinBytes, 0)), MaxBytes: f.node.MaxBytes, Capacity: uint32(f.wantedBytes()),
+		Topics: req.GetTopics(), TopicIds: req.GetTopicIds(), Partitions: slices.Concat(waiting, served), Version: req.GetVersion(),
+		MinBytes: req.GetMinBytes(), MaxBytes: req.GetMaxBytes(), Capacity: req.GetCapacity(),
 		CanWait: true, // only a response that is ready has records
 	}
 }
 
 // run reads, and offers the result for aheadLifetime.
-func (a *aheadRead) run(ctx context.Context, c *conn, node string, memory membudget.Reservation) {
+func (a *aheadRead) run(ctx context.Context, c *conn, memory membudget.Reservation) {
 	defer close(a.result)
 	defer a.cancel()
-	got, err := c.server.Reads.FetchPartitions(ctx, c.principal, a.req, &node)
-	result := aheadResult{got, memory}
-	if err != nil || hasFailure(got) || len(got.GetRecords()) == 0 {
+	result := aheadResult{memory: memory}
+	if !a.fetch(ctx, c, &result) {
 		result.free() // the client's own request finds out why
 		return
 	}
@@ -131,14 +190,44 @@ func (a *aheadRead) run(ctx context.Context, c *conn, node string, memory membud
 	}
 }
 
+// fetch follows the plan, and makes the next one. It reports whether the result has records, and no failure.
+func (a *aheadRead) fetch(ctx context.Context, c *conn, result *aheadResult) bool {
+	defer close(a.nextPlan.known)
+	<-a.plan.known // stop cancels all reads together, so the one before ends too
+	if a.plan.req == nil {
+		return false
+	}
+	node := a.plan.node
+	var err error
+	result.got, err = c.server.Reads.FetchScattered(ctx, c.principal, a.plan.req, &node)
+	if err != nil {
+		return false
+	}
+	if isWorthFollowing(result.got) {
+		a.nextPlan.req = requestAfter(a.plan.req, result.got)
+		a.nextPlan.node = node
+	}
+	return result.got.Size > 0 && !hasFailure(result.got)
+}
+
 // takeAhead returns the response that was read ahead, or nil if a node would not give it now (KF11).
-func (f *fetchCall) takeAhead(ctx context.Context) (*consume.FetchedPartitions, error) {
+func (f *fetchCall) takeAhead(ctx context.Context) (*consume.ScatteredPartitions, error) {
 	state := &f.conn.ahead
-	if state.read == nil {
+	if len(state.reads) == 0 {
 		return nil, nil
 	}
-	defer state.drop()
-	order := matchPartitions(state.read.req, &f.node)
+	got, err := f.take(ctx, state.reads[0])
+	if got == nil {
+		state.drop()
+		return nil, err
+	}
+	state.reads = slices.Delete(state.reads, 0, 1)
+	return got, nil
+}
+
+// take is takeAhead for the oldest read, whose plan is known.
+func (f *fetchCall) take(ctx context.Context, read *aheadRead) (*consume.ScatteredPartitions, error) {
+	order := matchPartitions(read.plan.req, &f.node)
 	if order == nil {
 		return nil, nil
 	}
@@ -149,20 +238,19 @@ func (f *fetchCall) takeAhead(ctx context.Context) (*consume.FetchedPartitions, 
 		return nil, err
 	}
 	defer now.Free()
-	defer context.AfterFunc(ctx, state.read.cancel)()
-	early, ok := <-state.read.result
-	if !ok || hasFailure(now) || now.GetChanges() != early.got.GetChanges() {
+	defer context.AfterFunc(ctx, read.cancel)()
+	early, ok := <-read.result
+	if !ok || hasFailure(now) || now.Summary.GetChanges() != early.got.Summary.GetChanges() {
 		early.free()
 		return nil, nil
 	}
-	for i, p := range early.got.GetPartitions() {
-		p.Next = max(p.GetNext(), now.GetPartitions()[order[i]].GetNext())
-		p.Lowest = max(p.GetLowest(), now.GetPartitions()[order[i]].GetLowest())
+	for i, p := range early.got.Summary.GetPartitions() {
+		p.Next = max(p.GetNext(), now.Summary.GetPartitions()[order[i]].GetNext())
+		p.Lowest = max(p.GetLowest(), now.Summary.GetPartitions()[order[i]].GetLowest())
 	}
 	f.node.Partitions = inOrder(f.node.Partitions, order)
 	f.indexes = inOrder(f.indexes, order)
 	f.memory = early.memory
-	state.read = nil
 	return early.got, nil
 }
 

@@ -43,6 +43,8 @@ type aheadRig struct {
 
 	reads, changes, end atomic.Uint64
 	refusal             atomic.Pointer[nodev1.KafkaError]
+	isUneven            atomic.Bool   // reads take turns at being slow and fast, with the same average
+	backlogReads        atomic.Uint64 // the number of the read that reaches the end; 0: none does
 }
 
 // withAheadRig runs test once a read ahead has its records, and checks that no memory stays reserved.
@@ -85,12 +87,17 @@ func (g *aheadRig) serveNode(in, out any) error {
 	}
 	var records []byte
 	if first := req.GetPartitions()[0]; req.GetCapacity() > 0 && g.refusal.Load() == nil {
-		g.reads.Add(1)
+		number := g.reads.Add(1)
+		resp.HasMore = number != g.backlogReads.Load()
 		records = make([]byte, aheadMinBytes)
 		copy(records, g.label(fetchedTopicsOf(req)[first.GetTopic()], first.GetOffset()))
 		resp.Partitions[0].Size = aheadMinBytes
 		resp.Partitions[0].AfterRecords = uint64(first.GetOffset() + 1)
-		time.Sleep(aheadReadTime)
+		if g.isUneven.Load() {
+			time.Sleep(2 * aheadReadTime * time.Duration(number%2))
+		} else {
+			time.Sleep(aheadReadTime)
+		}
 	}
 	message, err := proto.MarshalOptions{}.MarshalAppend(protowire.AppendBytes([]byte{0x0a}, records), resp)
 	if err != nil {
@@ -134,9 +141,44 @@ func TestABulkReaderDoesNotWaitForTheNode(t *testing.T) {
 			slices.Reverse(g.next.Topics)
 			require.Zero(t, g.fetchNext())
 		}
-		require.EqualValues(t, 2+9+1, g.reads.Load())
+		require.EqualValues(t, 2+9+2, g.reads.Load())
 		for _, topic := range g.next.Topics {
 			require.GreaterOrEqual(t, topic.Partitions[0].FetchOffset, int64(3), "the partitions take turns")
+		}
+	})
+}
+
+func TestAFastReadMakesUpForASlowOne(t *testing.T) {
+	withAheadRig(t, func(t *testing.T, g *aheadRig) {
+		g.isUneven.Store(true)
+		for range 3 {
+			g.fetchNext()
+		}
+		for range 8 {
+			require.Zero(t, g.fetchNext())
+		}
+	})
+}
+
+func TestReadingAheadEndsWithTheBacklog(t *testing.T) {
+	withAheadRig(t, func(t *testing.T, g *aheadRig) {
+		g.backlogReads.Store(6)
+		for range 4 {
+			require.Zero(t, g.fetchNext())
+		}
+		require.EqualValues(t, 6, g.reads.Load())
+		require.Zero(t, g.reserved())
+		require.Zero(t, g.conn.ahead.skipsLeft, "no read was in vain")
+	})
+}
+
+func TestALeisurelyReaderGetsOneResponseAhead(t *testing.T) {
+	withAheadRig(t, func(t *testing.T, g *aheadRig) {
+		one := g.reserved()
+		for range 4 {
+			time.Sleep(aheadLifetime * 3 / 4)
+			require.Zero(t, g.fetchNext())
+			require.Equal(t, one, g.reserved())
 		}
 	})
 }
@@ -155,13 +197,21 @@ func TestWhatWasReadAheadIsDropped(t *testing.T) {
 		"min_bytes":           func(g *aheadRig) { g.next.MinBytes++ },
 		"another version":     func(g *aheadRig) { g.version = 10 },
 	} {
-		t.Run(name, func(t *testing.T) {
-			withAheadRig(t, func(t *testing.T, g *aheadRig) {
-				change(g)
-				g.fetchNext()
-				require.Zero(t, g.reserved())
+		for depth := 1; depth <= 2; depth++ {
+			t.Run(fmt.Sprintf("%s, %d ahead", name, depth), func(t *testing.T) {
+				withAheadRig(t, func(t *testing.T, g *aheadRig) {
+					if depth == 2 {
+						g.fetchNext()
+						time.Sleep(2 * aheadReadTime)
+					}
+					require.Len(t, g.conn.ahead.reads, depth)
+					change(g)
+					g.fetchNext()
+					require.Zero(t, g.reserved())
+					g.fetchNext()
+				})
 			})
-		})
+		}
 	}
 }
 
@@ -198,7 +248,7 @@ func TestASlowReaderKeepsNoMemoryAndWastesFewReads(t *testing.T) {
 func TestReadingAheadNeedsSpareMemory(t *testing.T) {
 	withAheadRig(t, func(t *testing.T, g *aheadRig) {
 		others := g.budget.For("others").Reserve(membudget.Streams)
-		others.Set(3 << 20)
+		others.Set(5 << 20)
 		defer others.Release()
 		require.Zero(t, g.fetchNext())
 		require.Equal(t, others.Size(), g.reserved())

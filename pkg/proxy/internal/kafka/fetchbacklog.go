@@ -53,12 +53,12 @@ func (s *backlogState) hasAnyOutside(f *fetchCall) bool {
 }
 
 // note updates the partitions of a response. Those that its request has left out stay as they are.
-func (s *backlogState) note(f *fetchCall, got *consume.FetchedPartitions) {
+func (s *backlogState) note(f *fetchCall, got *consume.ScatteredPartitions) {
 	// Only records make the waits short again, so the client's progress bounds the number of additional requests.
-	if got.GetHasMore() && len(got.GetRecords()) > 0 {
+	if got.Summary.GetHasMore() && got.Size > 0 {
 		s.nextWait = 0
 	}
-	for i, result := range got.GetPartitions() {
+	for i, result := range got.Summary.GetPartitions() {
 		asked := f.node.Partitions[i]
 		key := f.topics.keyOf(asked)
 		reached := max(uint64(asked.GetOffset()), result.GetAfterRecords())

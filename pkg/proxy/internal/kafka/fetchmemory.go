@@ -12,8 +12,8 @@ const (
 	fetchFreeBytes = 12 << 10
 )
 
-// fetchCopies is how often the records are in memory: as the node's message, and as the response.
-const fetchCopies = 2
+// fetchMemory returns the memory for so many bytes of records: the node's message, and the step that is being written.
+func fetchMemory(records int) int { return records + min(records, stallStepBytes) }
 
 // wantedBytes returns the capacity for a full response.
 func (f *fetchCall) wantedBytes() int {
@@ -34,11 +34,11 @@ func (f *fetchCall) reserve(ctx context.Context, needed int) int {
 	least := max(needed, fetchFreeBytes)
 	modest := max(least, min(wanted, fetchModestBytes))
 	for step := fetchMaxBytes; min(step, wanted) > modest; step /= 2 {
-		if size := min(step, wanted); f.memory.TrySpare(fetchCopies * size) {
+		if size := min(step, wanted); f.memory.TrySpare(fetchMemory(size)) {
 			return size
 		}
 	}
-	if f.memory.Try(fetchCopies * modest) {
+	if f.memory.Try(fetchMemory(modest)) {
 		return modest
 	}
 	if least == fetchFreeBytes {
@@ -46,7 +46,7 @@ func (f *fetchCall) reserve(ctx context.Context, needed int) int {
 	}
 	ctx, cancel := context.WithTimeout(ctx, f.maxDelay())
 	defer cancel()
-	if f.memory.Wait(ctx, fetchCopies*least) != nil {
+	if f.memory.Wait(ctx, fetchMemory(least)) != nil {
 		return 0
 	}
 	return least

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"slices"
 	"strings"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/logd-io/logd/internal/limits/membudget"
+	"github.com/logd-io/logd/internal/rpc/buffers"
 )
 
 // The limits of a frame (KF9).
@@ -227,29 +229,53 @@ func (r *request) write(resp response) error {
 	if r.isFlexible && r.api.key != kmsg.ApiVersions {
 		frame = append(frame, 0)
 	}
-	ready, isEncoded := resp.(*encoded)
-	if isEncoded && ready.free != nil {
-		defer ready.free()
+	if ready, isEncoded := resp.(*encoded); isEncoded {
+		return r.writeEncoded(frame, ready)
 	}
-	var rest []byte
-	if isEncoded && len(ready.body) > membudget.SmallBytes {
-		rest = ready.body
-	} else {
-		resp.SetVersion(r.version)
-		frame = resp.AppendTo(frame)
-	}
-	binary.BigEndian.PutUint32(frame, uint32(len(frame)-4+len(rest)))
-	r.memory.Set(cap(frame) + cap(rest))
-	r.usage.responseBytes = len(frame) + len(rest)
-
-	c := r.conn
-	c.writes.reset()
-	for _, piece := range [][]byte{frame, rest} {
-		for step := range slices.Chunk(piece, stallStepBytes) {
-			if _, err := c.writes.watch(c.secure.Write, step, r.memory.Use()); err != nil {
-				return err
-			}
+	resp.SetVersion(r.version)
+	frame = resp.AppendTo(frame)
+	r.beginFrame(frame, len(frame))
+	r.memory.Set(cap(frame))
+	for step := range slices.Chunk(frame, stallStepBytes) {
+		if err := r.writeStep(step); err != nil {
+			return err
 		}
 	}
 	return nil
+}
+
+// writeEncoded sends the pieces of a response, and releases them. Each write has many pieces, since it costs a system
+// call. They are joined in one small buffer, which stays in the processor's cache.
+func (r *request) writeEncoded(header []byte, body *encoded) error {
+	defer body.release()
+	unsent := append(net.Buffers{header}, body.pieces...)
+	size := totalBytes(unsent)
+	r.beginFrame(header, size)
+	step := buffers.Pool.Get(min(size, stallStepBytes))
+	defer buffers.Pool.Put(step)
+	r.memory.Set(body.memory + cap(*step))
+	for len(unsent) > 0 {
+		n, _ := unsent.Read(*step) // its only error is the end
+		if len(unsent) == 0 {
+			// A client that leaves a small response unread should keep only one copy of it.
+			body.release()
+			r.memory.Set(cap(*step))
+		}
+		if err := r.writeStep((*step)[:n]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// beginFrame puts the size of a frame into its header, and starts the client's time for reading it.
+func (r *request) beginFrame(header []byte, size int) {
+	binary.BigEndian.PutUint32(header, uint32(size-4))
+	r.usage.responseBytes = size
+	r.conn.writes.reset()
+}
+
+func (r *request) writeStep(step []byte) error {
+	_, err := r.conn.writes.watch(r.conn.secure.Write, step, r.memory.Use())
+	return err
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"net"
 	"strings"
 	"time"
 
@@ -124,15 +125,36 @@ type response interface {
 	AppendTo(dst []byte) []byte
 }
 
-// encoded is a response that its handler has encoded, without the header. It is written without a copy.
+// encoded is a response that its handler has encoded, without the header.
 type encoded struct {
-	body []byte
-	free func() // called once body is no longer needed; may be nil
+	pieces net.Buffers // none is empty
+	memory int         // that the pieces keep
+	free   func()      // releases that memory; may be nil
 }
 
 func (*encoded) SetVersion(int16) {}
 
-func (e *encoded) AppendTo(dst []byte) []byte { return append(dst, e.body...) }
+func (e *encoded) AppendTo(dst []byte) []byte {
+	for _, piece := range e.pieces {
+		dst = append(dst, piece...)
+	}
+	return dst
+}
+
+// release gives up the pieces. It may be called again.
+func (e *encoded) release() {
+	if e.free != nil {
+		e.free()
+	}
+	*e = encoded{}
+}
+
+func totalBytes(pieces net.Buffers) (n int) {
+	for _, piece := range pieces {
+		n += len(piece)
+	}
+	return n
+}
 
 // leaderCall returns a call that the proxy holds while there is no leader, and repeats at the next one.
 func (r *request) leaderCall(kind leader.Kind) leader.Call {

@@ -36,7 +36,8 @@ func (r *request) buildWithin(ctx context.Context, build func(*topicTally) (kmsg
 		resp, err := build(&tally)
 		if err == nil {
 			resp.SetVersion(r.version)
-			return &encoded{body: resp.AppendTo(make([]byte, 0, tally.encoded+topicItemBytes))}, nil
+			body := resp.AppendTo(make([]byte, 0, tally.encoded+topicItemBytes))
+			return &encoded{pieces: [][]byte{body}, memory: cap(body)}, nil
 		}
 		if !errors.Is(err, errTopicMemoryShort) {
 			return nil, err

@@ -22,6 +22,9 @@ const (
 	minReadBytes = 16 << 10
 	// largeBatchBytes is the size from which it is costly to read a batch for only some of its records.
 	largeBatchBytes = 64 << 10
+	// bulkBytes is how much a partition must have got to give up its last largeBatchBytes. Filling those would cut a
+	// stored batch or a pack's chunk, which the next fetch must then read and decompress again.
+	bulkBytes = 8 * largeBatchBytes
 )
 
 // partitionRead is what one attempt at a response has read of a partition.
@@ -150,13 +153,15 @@ func (r *response) readBatches(p *partition) error {
 	// A share is no exact limit. Records that exceed it would otherwise never pass, and a batch would be read for a few bytes.
 	shareEnd := p.last.start + r.share
 	pieceEnd := max(shareEnd, p.last.start+minPieceBytes)
-	wanted := min(limit, shareEnd) - r.batches.Len()
+	wanted := min(p.storedBytes(limit-r.batches.Len()), shareEnd-r.batches.Len())
 	batches, err := buffer.Read(r.Catalog, p.topic.NoWait(), p.last.next, min(max(wanted, minReadBytes), readBytes))
 	if err != nil {
 		return err
 	}
 	r.allowance.spend(batches)
+	var lastStart int
 	for _, b := range batches {
+		lastStart = r.batches.Len()
 		records := recordbatch.NewReader(b, p.topic.Config.Keys)
 		for records.Next() {
 			if r.batches.Len() >= pieceEnd {
@@ -172,18 +177,27 @@ func (r *response) readBatches(p *partition) error {
 		}
 		p.last.next = b.Next()
 	}
-	// The next batch is probably as large as the last. If only a part of it fits, the next fetch would read it again.
-	size := len(batches[len(batches)-1].Records)
-	isAmidRecords := p.last.next == p.last.afterRecord && p.last.next < p.topic.Next
-	end := r.batches.Len() + size
-	switch {
-	case !isAmidRecords:
-	case end > shareEnd && shareEnd < limit:
-		p.last.isAtLimit = true
-	case end > limit && size >= largeBatchBytes:
-		r.noteLimit(p, end)
+	if isAmidRecords := p.last.next == p.last.afterRecord && p.last.next < p.topic.Next; isAmidRecords {
+		r.stopBeforeCut(p, r.batches.Len()-lastStart)
 	}
 	return nil
+}
+
+// stopBeforeCut ends the records of a partition if only a part of its next batch would fit. The next fetch would read that
+// batch again. It is probably as large as the last, which has taken size bytes.
+func (r *response) stopBeforeCut(p *partition, size int) {
+	limit := r.endOf(p)
+	shareEnd := p.last.start + r.share
+	if r.batches.Len()+size > shareEnd && shareEnd < limit {
+		p.last.isAtLimit = true
+		return
+	}
+	if r.batches.Len()-p.last.start >= bulkBytes {
+		size = max(size, largeBatchBytes)
+	}
+	if end := r.batches.Len() + size; end > limit && size >= largeBatchBytes {
+		r.noteLimit(p, end)
+	}
 }
 
 // add appends a record if the batches then end within limit, and reports whether it has.

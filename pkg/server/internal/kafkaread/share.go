@@ -42,9 +42,20 @@ func (r *response) fairShare() int {
 
 // unreadBytes estimates the size of the records from the requested offset on. A lookup would cost as much as a small read.
 func (p *partition) unreadBytes() int {
-	average := float64(p.topic.Bytes)/float64(p.topic.Next) + recordOverhead
+	average := p.averageBytes() + recordOverhead
 	return int(min(average*float64(int64(p.topic.Next)-p.req.GetOffset())+batchOverhead, math.MaxInt32))
 }
+
+// storedBytes estimates how many bytes of stored records fit into so many of a response. A read of more would end with a
+// batch that fits only in part.
+func (p *partition) storedBytes(encoded int) int {
+	// The average is too low if the partition has begun at a high offset, and must not make all reads tiny then.
+	average := max(p.averageBytes(), 4*recordOverhead)
+	return int(float64(encoded-batchOverhead) * average / (average + recordOverhead))
+}
+
+// averageBytes returns the stored size of a typical record, before any compression. The partition must not be empty.
+func (p *partition) averageBytes() float64 { return float64(p.topic.Bytes) / float64(p.topic.Next) }
 
 // These are about the bytes that Kafka's encoding adds to a record and to a partition's records.
 const (
