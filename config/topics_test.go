@@ -44,6 +44,7 @@ func TestMistakesInTopics(t *testing.T) {
 		`topics { metrics = [` + many + `] }`:  "51 names: at most 50",
 		`topic "a:1" {}`:                       `name the block "a"`,
 		`topic "a" { partitions = 1001 }`:      "topic.a.partitions: 1001 is out of range",
+		`topic "a" { compression = "lz4" }`:    `topic.a.compression: "lz4": write "zstd" or "none"`,
 		`topic "a.dead" { partitions = 2 }`:    "cannot have several",
 		`topic "a/b" {}`:                       `topic.a/b: "a/b" contains '/'`,
 		`topic "orders " {}`:                   `"orders " contains ' '`,

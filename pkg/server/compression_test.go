@@ -10,6 +10,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/server"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
@@ -43,4 +44,19 @@ func TestFormat4RefusesCompressionButStoresKafkasSetting(t *testing.T) {
 	require.ErrorContains(t, set(257), "knows no compression 257")
 	require.NoError(t, set(logv1.Compression_COMPRESSION_UNSPECIFIED))
 	requireStored(record.NoCompression, "")
+}
+
+func TestAProducerMayCreateACompressedTopicAndABlockMayForbidIt(t *testing.T) {
+	r := startTopics(t, onlyOrders, func(c *server.Config) {
+		c.DeclaredZeros = func(string) record.TopicFields { return record.SetsCompression }
+	})
+	zstd := logv1.Compression_COMPRESSION_ZSTD
+	created := call(r.alice.CreateTopic(r.ctx, &logv1.CreateTopicRequest{Topic: "orders", Compression: zstd})).ok(t)
+	require.Equal(t, zstd, created.GetCompression())
+
+	req := &logv1.SetTopicRequest{Topic: "orders", Compression: new(logv1.Compression_COMPRESSION_UNSPECIFIED)}
+	requireDenied(t, call(r.alice.SetTopic(r.ctx, req)).err)
+	call(r.root.SetTopic(r.ctx, req)).ok(t)
+	req.Compression = &zstd
+	require.ErrorContains(t, call(r.root.SetTopic(r.ctx, req)).err, "would undo this: change compression in it")
 }

@@ -67,13 +67,17 @@ func (s *session) newEntries(n int) (es []commitlog.Entry) {
 		case 1, 2:
 			size = 600 + s.rng.IntN(400)
 		}
-		data := make([]byte, 9+size)
+		data := make([]byte, entryHeadBytes+size)
 		for k := range data {
 			data[k] = byte(s.rng.Uint32())
 		}
 		index := s.current.last() + 1 + i
 		binary.LittleEndian.PutUint64(data, index)
 		data[8] = s.variant
+		if hasFrame(data) {
+			frame := frameOf(data)
+			copy(data[len(data)-len(frame):], frame)
+		}
 		es = append(es, commitlog.Entry{Index: index, Term: s.term, Type: uint8(raft.LogCommand), AppendedAt: int64(1000 + index), Data: data})
 	}
 	return es

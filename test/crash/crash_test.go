@@ -38,6 +38,7 @@ func TestCrashStates(t *testing.T) {
 	n, err := strconv.Atoi(summary[1])
 	require.NoError(t, err)
 	require.GreaterOrEqual(t, n, states)
+	require.Regexp(t, ` [1-9]\d* compressed batches`, stderr)
 	t.Log(stderr + stdout)
 }
 

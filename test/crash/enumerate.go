@@ -32,6 +32,7 @@ type run struct {
 	checked   atomic.Int64 // states that were opened, including repeats at another call
 	corrupted atomic.Int64 // corrupt disks
 	workloads atomic.Int64
+	frames    atomic.Int64 // compressed batches that the workloads ended with
 	seen      stateSet
 	stopped   atomic.Bool
 }
@@ -101,6 +102,11 @@ func (r *run) workload(w uint64) *violation {
 	})
 	if err != nil {
 		return e.violation(byCalls, s.history, "while the workload ran", err)
+	}
+	for _, b := range s.current.batches {
+		if b.Decoded != 0 {
+			r.frames.Add(1)
+		}
 	}
 	if v := e.crash(s, "", false); v != nil {
 		return v

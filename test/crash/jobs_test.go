@@ -5,6 +5,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"hash/crc32"
 	"hash/maphash"
 	"slices"
 	"testing"
@@ -12,8 +13,10 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/logd-io/logd/internal/testutil"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/dispatch"
@@ -100,10 +103,10 @@ func (n *node) queueCalls() []func() {
 	settings := record.QueueConfig{ByKey: true, Lease: time.Hour}
 	return []func(){
 		func() { change(dispatch.Change{Op: entry.Ensure, Fields: record.SetsByKey, QueueConfig: settings}) },
-		func() { n.produce("aabbcde", 0) },
+		func() { n.produce("aabbcde", 0, record.Zstd) },
 		func() { n.receive(1) },
 		func() { ack(dispatch.Retry, 0, time.Hour) },
-		func() { n.produce("fg", time.Hour) },
+		func() { n.produce("fg", time.Hour, record.Zstd) },
 		func() { n.receive(4) },
 		func() { change(dispatch.Change{Op: entry.Configure, Fields: record.SetsLease, QueueConfig: settings}) },
 		func() { ack(dispatch.Extend, 6, 0) },
@@ -118,7 +121,7 @@ func (n *node) queueCalls() []func() {
 		func() { must(d.Redrive(ctx, mail, []record.Offset{2, 4, 7})) },
 		func() { must(d.Cancel(ctx, mail, []record.Offset{0, 8})) },
 		func() { must(d.Purge(ctx, mail, new(record.Offset(5)))) },
-		func() { n.produce("h", 0) },
+		func() { n.produce("h", 0, record.NoCompression) },
 		func() { change(dispatch.Change{Op: entry.Rewind, Offset: new(record.Offset(9))}) }, // scheduled jobs would take a second entry
 		func() { n.receive(1) },
 		func() { must(nil, n.TrimTopic(ctx, mail.Topic+record.DeadSuffix, 0, 1)) },
@@ -127,12 +130,19 @@ func (n *node) queueCalls() []func() {
 	}
 }
 
-// produce appends a record for each letter, which is its key.
-func (n *node) produce(keys string, delay time.Duration) {
-	const keyTag = 5<<3 | 2
+// produce gives the topic that compression, and appends a record for each letter, which is its key. The last record has a value
+// that makes the part large enough to be compressed.
+func (n *node) produce(keys string, delay time.Duration, compression record.Compression) {
+	require.NoError(n.t, n.UpdateTopic(n.t.Context(), mail.Topic, record.TopicConfig{Compression: compression}, record.SetsCompression))
 	p := record.Part{Topic: mail.Topic, Count: uint32(len(keys))}
-	for _, key := range []byte(keys) {
-		p.Records = record.AppendToBatch(p.Records, []byte{keyTag, 1, key})
+	for i, key := range []byte(keys) {
+		r := &logv1.Record{Key: []byte{key}}
+		if i == len(keys)-1 && compression == record.Zstd {
+			r.Value = make([]byte, entry.MinCompressedBytes)
+		}
+		rec, err := proto.Marshal(r)
+		require.NoError(n.t, err)
+		p.Records = record.AppendToBatch(p.Records, rec)
 	}
 	if delay > 0 {
 		p.Schedule(record.DueAt(time.Now().Add(delay)))
@@ -142,6 +152,14 @@ func (n *node) produce(keys string, delay time.Duration) {
 	res, err := pending.Wait(n.t.Context())
 	require.NoError(n.t, err)
 	require.NoError(n.t, res.Parts[0].Err)
+	require.Equal(n.t, compression == record.Zstd, isCompressed(n.t, n.Replica, res.Position-1))
+}
+
+// isCompressed reports whether the log holds the record at a position in a frame.
+func isCompressed(t *testing.T, r *replica.Replica, position record.Position) bool {
+	b, err := r.Log().BatchAt(uint64(position))
+	require.NoError(t, err)
+	return b.Decoded != 0
 }
 
 func (n *node) receive(count int) {
@@ -162,8 +180,12 @@ func (n *node) describeJobs() string {
 	c := view.Consumer
 	text := fmt.Appendf(nil, "%d records, %d letters, %d rows, epoch %x, %#v", view.Topic.Next, letters.Next, view.Quota.Rows, c.Epoch, c.Progress)
 	for offset := range view.Topic.Next {
-		_, err := n.Topics().Read(view.Topic, offset, 1, func(n int) []byte { return make([]byte, n) })
+		batches, err := n.Topics().Read(view.Topic, offset, 1, func(n int) []byte { return make([]byte, n) })
 		text = fmt.Append(text, err)
+		if len(batches) > 0 {
+			rec := record.Slice(batches[0].Records, uint64(offset-batches[0].First), uint64(offset-batches[0].First+1))
+			text = fmt.Appendf(text, " %x", crc32.ChecksumIEEE(rec))
+		}
 	}
 	if c.Jobs != nil {
 		for j := range c.Jobs.All {

@@ -4,7 +4,9 @@
 // Workloads are random, by seed. They consist of appends, truncations, rolls, retention, resets and installed
 // checkpoints, checkpoints, votes, publishing and rewinding of the offset index, full and failing disks, and
 // reopening. Odd workloads use a whole store, even ones only a log. Most begin to use five topics at some
-// entry. Each is crashed after every filesystem operation, by a kill and by power loss. The command tries every
+// entry, and then publish some compressed batches.
+//
+// Each workload is crashed after every filesystem operation, by a kill and by power loss. The command tries every
 // power loss that memfs knows while there are few, and random ones beyond that. The remaining state must open,
 // hold the acknowledged data and nothing else, be the same when opened again, and stay usable. Some states are
 // crashed again, after every operation of their recovery and of the calls that follow it.
@@ -154,6 +156,6 @@ func (r *run) runWorkloads(ctx context.Context, o options, progress io.Writer) *
 
 func (r *run) progress(w io.Writer, began time.Time) {
 	took := time.Since(began).Seconds()
-	fmt.Fprintf(w, "%6.0f s: %d states (%.0f/s), opened %d, %d workloads, %d damaged disks\n",
-		took, r.states.Load(), float64(r.states.Load())/took, r.checked.Load(), r.workloads.Load(), r.corrupted.Load())
+	fmt.Fprintf(w, "%6.0f s: %d states (%.0f/s), opened %d, %d workloads, %d compressed batches, %d damaged disks\n",
+		took, r.states.Load(), float64(r.states.Load())/took, r.checked.Load(), r.workloads.Load(), r.frames.Load(), r.corrupted.Load())
 }

@@ -18,16 +18,17 @@ import (
 	"testing"
 	"time"
 
-	"github.com/klauspost/compress/zstd"
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/frametest"
 	"github.com/logd-io/logd/internal/wait"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/identity"
 	"github.com/logd-io/logd/pkg/replica/manifest"
 	"github.com/logd-io/logd/pkg/replica/pack"
@@ -41,7 +42,6 @@ const (
 	leader = iota
 	follower
 
-	erasedText = "<kept 7>"
 	pairKeys   = 5
 	settleTime = 8 * time.Second
 )
@@ -49,6 +49,8 @@ const (
 var (
 	pairIDs    = []string{"leader.00000001", "follower.00000002"}
 	pairTopics = []string{"kept", "trimmed", "deleted", "keyed"}
+	// erasedTexts begin two records of one erasure. The log has had the second one compressed.
+	erasedTexts = []string{"<kept 7>", "<kept 80>"}
 )
 
 // stride returns the distance between the operations that a test tries. LOGD_FULL=1 tries all.
@@ -60,7 +62,7 @@ func stride(usual int) int {
 }
 
 // A node is killed, or loses power, after the filesystem operations of a migration, flushes, fetches, a merge, rewrites, purges,
-// indexing and compaction.
+// indexing and compaction. Some of the records are compressed in the log.
 func TestPacksSurviveEveryCrash(t *testing.T) {
 	forEachRole(t, func(t *testing.T, role int, mem *memfs.FS, stages []stage) {
 		seed, seen := maphash.MakeSeed(), map[uint64]bool{}
@@ -170,12 +172,15 @@ func recordStages(t *testing.T, disks [2]*memfs.FS) (stages []stage) {
 		}
 		return err
 	}
-	produce := func() {
+	produce := func(padding int) {
 		var parts []record.Part
 		for _, topic := range pairTopics {
 			value := fmt.Appendf(nil, "<%s %d>", topic, len(values[topic]))
 			for i := 0; i < 12 && topic == "trimmed"; i++ { // it gets packs of its own
 				value = fmt.Appendf(value, "%s", sha256.Sum256(value))
+			}
+			if topic != "trimmed" {
+				value = append(value, make([]byte, padding)...)
 			}
 			if topic == "keyed" {
 				value, _ = proto.Marshal(&logv1.Record{Value: value, Key: []byte{byte(len(values[topic]) % pairKeys)}}) // bytes are never invalid
@@ -204,15 +209,26 @@ func recordStages(t *testing.T, disks [2]*memfs.FS) (stages []stage) {
 		stages = append(stages, s)
 	}
 	for range 80 {
-		produce()
+		produce(0)
 	}
 	add("format 2", l.AddNonvoter(ctx, pairIDs[follower]))
 	add("migrate", l.Upgrade(ctx))
 	require.Greater(t, l.Topics().View().Runs[0].To, l.Stats().Next/2, "the first runs are merged")
 	values["trimmed"] = values["trimmed"][70:]
 	add("trim", l.TrimTopic(ctx, "trimmed", 0, 70))
-	produce()
+	setCompression := func(topic string, c record.Compression) {
+		require.NoError(t, l.UpdateTopic(ctx, topic, record.TopicConfig{Compression: c}, record.SetsCompression))
+	}
+	for _, topic := range pairTopics {
+		setCompression(topic, record.Zstd)
+	}
+	produce(entry.MinCompressedBytes)
+	for i, topic := range pairTopics {
+		position := l.Stats().Next - record.Position(len(pairTopics)-i)
+		require.Equal(t, topic != "trimmed", isCompressed(t, l, position), topic)
+	}
 	add("produce", nil)
+	setCompression("keyed", record.NoCompression)
 	setKeys := func(mode record.KeyMode) error {
 		return l.UpdateTopic(ctx, "keyed", record.TopicConfig{Keys: mode, TombstoneAge: time.Second}, record.SetsKeys|record.SetsTombstoneAge)
 	}
@@ -231,7 +247,8 @@ func recordStages(t *testing.T, disks [2]*memfs.FS) (stages []stage) {
 	kept, err := l.Topics().Find("kept")
 	require.NoError(t, err)
 	values["kept"][7] = string(record.Placeholder)
-	_, err = l.Erase(ctx, "kept", manifest.Erase{Topic: kept.ID, Ranges: []manifest.Range{{From: 7, To: 8}}})
+	values["kept"][80] = string(record.Placeholder)
+	_, err = l.Erase(ctx, "kept", manifest.Erase{Topic: kept.ID, Ranges: []manifest.Range{{From: 7, To: 8}, {From: 80, To: 81}}})
 	add("erase", err)
 	return stages
 }
@@ -389,12 +406,10 @@ func (p *pair) files(mem *memfs.FS, dir string) map[string][]byte {
 }
 
 func (p *pair) hasErasedText(mem *memfs.FS) bool {
-	decoder, err := zstd.NewReader(nil)
-	require.NoError(p.t, err)
-	defer decoder.Close()
 	for _, dir := range []string{"log", pack.Dir} {
 		for _, data := range p.files(mem, dir) {
-			if raw, _ := decoder.DecodeAll(data, nil); strings.Contains(string(data)+string(raw), erasedText) {
+			contents := string(frametest.Expand(data))
+			if slices.ContainsFunc(erasedTexts, func(text string) bool { return strings.Contains(contents, text) }) {
 				return true
 			}
 		}

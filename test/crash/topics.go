@@ -47,7 +47,7 @@ func (m *model) ids() (ids []uint64) {
 func (m *model) chain(topic uint64) commitlog.Chain {
 	for _, b := range slices.Backward(m.batches) {
 		if b.Link.Topic == topic {
-			return commitlog.Chain{Topic: topic, End: batchEnd(b), Next: b.Link.Offset + uint64(b.Count), Bytes: b.Link.Bytes + uint64(b.Len)}
+			return commitlog.Chain{Topic: topic, End: batchEnd(b), Next: b.Link.Offset + uint64(b.Count), Bytes: b.Link.Bytes + uint64(b.Size())}
 		}
 	}
 	if topic > topics {
@@ -66,6 +66,11 @@ func (m *model) apply(e commitlog.Entry, linked bool) {
 	size := (uint32(len(e.Data)) - 4) / parts
 	for p := range parts {
 		b := commitlog.Applied{FirstOffset: m.next, Count: 1 + (uint32(e.Index)+p)%3, Index: e.Index, Pos: 4 + p*size, Len: size, Timestamp: e.AppendedAt}
+		if linked && p == parts-1 && hasFrame(e.Data) {
+			b.Len = uint32(len(frameOf(e.Data)))
+			b.Pos = uint32(len(e.Data)) - b.Len
+			b.Decoded = uint32(len(framedRecords(e.Data)))
+		}
 		if linked {
 			sum := crc32.Checksum(e.Data[b.Pos:][:b.Len], castagnoli)
 			c := m.chain(idOf(1+uint64(min(sum%topics, sum>>16%topics)), e.Index)) // topic 1 is busy, topic 5 rare
@@ -79,8 +84,12 @@ func (m *model) apply(e commitlog.Entry, linked bool) {
 // isBatch reports whether g, which a read returned, matches the published batch b.
 func (m *model) isBatch(g commitlog.RecordBatch, b commitlog.Applied) bool {
 	e, _ := m.entry(b.Index)
+	records := e.Data[b.Pos:][:b.Len]
+	if b.Decoded != 0 {
+		records = framedRecords(e.Data)
+	}
 	return g.FirstOffset == b.FirstOffset && g.Count == b.Count && g.Timestamp == b.Timestamp &&
-		g.Topic == b.Link.Topic && g.TopicOffset == b.Link.Offset && bytes.Equal(g.Records, e.Data[b.Pos:][:b.Len])
+		g.Topic == b.Link.Topic && g.TopicOffset == b.Link.Offset && bytes.Equal(g.Records, records)
 }
 
 // verifyTopic checks where a topic begins, and reads it from each of its batches.

@@ -41,15 +41,17 @@ func (m *model) maxBytesFrom(t *topic, r *item) int64 {
 	return sum
 }
 
-// minBytesAfter returns a lower bound of the size of the records that follow the chunk of r, in all partitions of its topic.
+// minBytesAfter returns a lower bound of the disk space of the records that follow the chunk of r, in all partitions of its topic.
 // A chunk goes only when its newest record is due, so the other partitions count only if r's has nothing newer.
-func (m *model) minBytesAfter(t *topic, r *item) int64 {
-	sum := t.minBytes(r)
+func (m *model) minBytesAfter(t *topic, r *item) (sum int64) {
+	for _, later := range t.batchesAfter(r) {
+		sum += int64(minStoredBytes(later.value))
+	}
 	last := t.records[t.next()-1]
 	for _, other := range m.siblingsOf(t) {
 		for _, later := range other.readable() {
 			if later.step > last.step && !later.isErased {
-				sum += int64(len(later.value))
+				sum += int64(minStoredBytes(later.value))
 			}
 		}
 	}

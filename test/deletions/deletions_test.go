@@ -84,7 +84,7 @@ func wanted() (names []string) {
 		"null value with keys ": modes,
 		"empty key with keys ":  modes,
 		"protection from ":      forbiddenCalls,
-		"":                      {"tick", "duplicate", "urgent delivery", "urgent redelivery", "limited delivery", "settled letter", "wrong clock", "doubtful key", "revived key", "tombstone for another partition", "large record"},
+		"":                      {"tick", "duplicate", "urgent delivery", "urgent redelivery", "limited delivery", "settled letter", "wrong clock", "doubtful key", "revived key", "tombstone for another partition", "large record", "compressed batch"},
 		"call ": {
 			"delete topic", "delete queue", "delete cursor", "read cursor", "erase key", "pack", "compact", "run", "purge by age", "rewind to earliest",
 			"move key", "receive unknown", "finish batch", "upgrade",

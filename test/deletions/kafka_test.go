@@ -83,7 +83,7 @@ func (w *world) createTopics(name string, partitions int, p pairs) {
 			c.Partitions = uint32(partitions)
 		}
 		w.addTopic(name, id, c)
-		w.noteKafkaSettings(w.topics[name], w.withoutClusterSize(p.over(c), p, p), p)
+		w.noteKafkaSettings(w.topics[name], w.withoutClusterSize(w.withCompressionOf(p, p, p.over(c)), p, p), p)
 	})
 }
 
@@ -96,6 +96,10 @@ func (w *world) alterConfigs(t *topic, edits pairs, replaces bool) {
 	alter := &nodev1.ChangeTopicsRequest_Configure{Edits: edits.edits(), Replace: replaces}
 	w.changeTopic("AlterConfigs", &nodev1.ChangeTopicsRequest{Topic: t.name, Change: &nodev1.ChangeTopicsRequest_Configure_{Configure: alter}}, func(uint64) {
 		next, given := t.altered(edits, replaces)
+		next = w.withCompressionOf(edits, given, next)
+		if t.given[compressionType] != given[compressionType] { // a replacement resets it without naming it
+			next = w.withCompressionOf(t.given, given, next)
+		}
 		for name := range pairChoices {
 			if given[name] != t.given[name] && len(t.readable()) > 0 {
 				w.counts["change of pair "+name]++

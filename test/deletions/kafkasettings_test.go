@@ -28,12 +28,13 @@ type pairs map[string]string
 
 var (
 	pairChoices = map[string][]string{
-		cleanupPolicy:  {reset, "delete", "compact", "compact", "compact,delete"},
-		retentionMs:    {reset, "-1", "9001", "60000", "3600000"},
-		retentionBytes: {reset, "-1", "4096", "1048576"},
-		tombstoneMs:    {reset, "0", "5000", "3600000"},
-		lagMs:          {reset, "0", "20000", "3600000"},
-		"segment.ms":   {"1000", invalid}, // "checked and stored, without effect"
+		cleanupPolicy:   {reset, "delete", "compact", "compact", "compact,delete"},
+		retentionMs:     {reset, "-1", "9001", "60000", "3600000"},
+		retentionBytes:  {reset, "-1", "4096", "1048576"},
+		tombstoneMs:     {reset, "0", "5000", "3600000"},
+		lagMs:           {reset, "0", "20000", "3600000"},
+		compressionType: {reset, "zstd", "zstd", "lz4"},
+		"segment.ms":    {"1000", invalid}, // "checked and stored, without effect"
 	}
 	nativeFields = map[string]string{retentionMs: "RetainAge", retentionBytes: "RetainSize", tombstoneMs: "TombstoneAge", lagMs: "CompactionLag"}
 )
@@ -143,6 +144,9 @@ func (p pairs) afterNativeChange(from, to record.TopicConfig) pairs {
 	p = maps.Clone(p)
 	if (pairs{cleanupPolicy: p.policy(to)}).over(to) != to {
 		delete(p, cleanupPolicy)
+	}
+	if from.Compression != to.Compression && (p[compressionType] == "zstd") != (to.Compression == record.Zstd) {
+		delete(p, compressionType)
 	}
 	outdated := slices.Concat(differences(from, to), differences(p.over(to), to))
 	maps.DeleteFunc(p, func(name, _ string) bool { return slices.Contains(outdated, nativeFields[name]) })

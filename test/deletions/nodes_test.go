@@ -152,6 +152,7 @@ func (w *world) upgrade() {
 		w.format = newestFormat
 		if isSwitch {
 			w.adoptNulls()
+			w.adoptCompression()
 		}
 		w.calmSince = time.Now() // the leader has yet to index the pinned records
 	})

@@ -134,7 +134,7 @@ func (s *seenTopic) config() record.TopicConfig {
 	c := record.TopicConfig{
 		RetainAge: time.Duration(s.RetainSeconds) * time.Second, RetainSize: int64(s.RetainBytes), KeepUnfinished: s.KeepUnfinished,
 		Keys: record.KeyMode(s.Keys), TombstoneAge: time.Duration(s.TombstoneSeconds) * time.Second, AppendOnly: s.AppendOnly,
-		CompactionLag: time.Duration(s.CompactionLagSeconds) * time.Second,
+		CompactionLag: time.Duration(s.CompactionLagSeconds) * time.Second, Compression: record.Compression(s.Compression),
 	}
 	if !strings.HasSuffix(s.Name, ".dead") { // the count of those follows the queues, and is no setting
 		c.Partitions = s.Partitions

@@ -44,6 +44,7 @@ var operations = []operation{
 	{name: "deleting the topic", call: (*world).deleteTopic},
 	{name: "DeleteTopics", call: (*world).deleteTopics},
 	{name: "adding partitions", call: func(w *world, t *topic) { w.createPartitions(t, 3) }, after: compacting},
+	{name: "switching compression", call: switchCompression, after: packing},
 
 	{name: "a failed attempt", call: onOwnQueue(failAttempts)},
 	{name: "finishing an older job", call: onOwnQueue(finishOlderJob), after: compacting},
@@ -96,6 +97,10 @@ func compacting(w *world, t *topic) {
 func packing(w *world, _ *topic) {
 	w.pack(nil)
 	w.sleep(4 * time.Second)
+}
+
+func switchCompression(w *world, t *topic) {
+	w.setTopic(t, change{"Compression": record.Zstd - t.config.Compression})
 }
 
 func deleteOwnKey(w *world, t *topic) {

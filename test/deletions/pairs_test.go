@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/pkg/record"
 )
 
 // Faults hide where two features meet. So this test lets each operation that deletes, moves or repeats something meet each
@@ -32,13 +33,15 @@ type pair struct{ operation, protection string }
 func TestPairs(t *testing.T) {
 	testutil.Heavy(t)
 	decided := readDecisions(t)
-	for _, p := range protections {
-		for _, o := range operations {
+	for i, p := range protections {
+		for j, o := range operations {
+			// Compression changes no result. So it can take every second pair, instead of doubling their number.
+			isCompressed := (i+j)%2 == 0 && o.format == 0
 			t.Run(p.name+"/"+o.name, func(t *testing.T) {
 				t.Parallel()
 				testutil.Bubble(t, func(t *testing.T) {
 					w := newWorld(t, 0, 1, cmp.Or(o.format, newestFormat), map[string]int{})
-					if got, want := w.meet(o, p), decided[pair{o.name, p.name}]; got != want {
+					if got, want := w.meet(o, p, isCompressed), decided[pair{o.name, p.name}]; got != want {
 						w.violation("wrong pair", "%s meets %s: the result is %q, but the manual says %q", o.name, p.name, got, want)
 					}
 				})
@@ -47,11 +50,17 @@ func TestPairs(t *testing.T) {
 	}
 }
 
-func (w *world) meet(o operation, p protection) verdict {
+func (w *world) meet(o operation, p protection, isCompressed bool) verdict {
 	w.reload(w.byRole(), change{"Retain.TrustClock": true}) // otherwise a single server does not count the time of its stops
 	w.createTopic(subject, nil)
 	t := w.topics[subject]
+	if isCompressed {
+		w.setTopic(t, change{"Compression": record.Zstd})
+	}
 	isIntact := p.setUp(w, t)
+	if isCompressed && t.next() > 0 && len(t.records[0].value) >= compressibleBytes {
+		require.Positive(w.t, w.counts["compressed batch"], "the protected record is not compressed")
+	}
 	require.True(w.t, isIntact(), "the set-up has failed")
 
 	w.isRefused = false

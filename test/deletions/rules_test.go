@@ -182,14 +182,17 @@ func (t *topic) heldBytes() (most int64) {
 	return most
 }
 
-// minBytes returns a lower bound of the size of the batches after that of r. Values are random, so packs cannot compress them.
+// minBytes returns a lower bound of the size of the batches after that of r.
 func (t *topic) minBytes(r *item) (sum int64) {
-	for _, later := range t.records[r.offset:] {
-		if later.isReadable() && !later.isErased && later.batch > r.batch {
-			sum += int64(len(later.value))
-		}
+	for _, later := range t.batchesAfter(r) {
+		sum += int64(len(later.value))
 	}
 	return sum
+}
+
+// batchesAfter returns the intact records of the batches after that of r.
+func (t *topic) batchesAfter(r *item) []*item {
+	return filter(t.records[r.offset:], func(later *item) bool { return later.isReadable() && !later.isErased && later.batch > r.batch })
 }
 
 // jobBytes returns an upper bound of the size of the records below an offset that have jobs.

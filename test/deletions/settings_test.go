@@ -31,6 +31,7 @@ var (
 		"AppendOnly":     {false, true},
 		"Partitions":     {0, 0, 2, 3},
 		"CompactionLag":  {0, 20 * time.Second, time.Hour},
+		"Compression":    {record.NoCompression, record.Zstd, record.Zstd},
 	}
 	blockChoices = choices{
 		"RetainAge":      {0, time.Minute, 2 * time.Minute, time.Hour},
@@ -41,6 +42,7 @@ var (
 		"AppendOnly":     {false, true},
 		"Partitions":     {0, 0, 2},
 		"CompactionLag":  {0, 20 * time.Second, time.Hour},
+		"Compression":    {"", "zstd", "none"},
 	}
 	queueChoices = choices{
 		"Lease":       {time.Second, 30 * time.Second, time.Hour, time.Millisecond}, // the last is refused
@@ -163,6 +165,7 @@ func (c change) topicSettings() client.TopicSettings {
 		AppendOnly:     ifSet(c, "AppendOnly", v.AppendOnly),
 		Partitions:     ifSet(c, "Partitions", max(v.Partitions, 1)),
 		CompactionLag:  ifSet(c, "CompactionLag", v.CompactionLag),
+		Compression:    ifSet(c, "Compression", logv1.Compression(v.Compression)),
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/pkg/record"
 )
 
 var (
@@ -119,7 +120,11 @@ func (w *world) produceSome(t *topic, delay time.Duration) {
 			batch[i] = pick(w, keys...)
 		}
 	}
-	w.produce(t, pick(w, 20, 500, 2000), delay, batch...)
+	size := pick(w, 20, 500, 2000)
+	if t.config.Compression == record.Zstd && w.oneIn(2) {
+		size = compressibleBytes
+	}
+	w.produce(t, size, delay, batch...)
 }
 
 // anyOffset may lie beyond the topic's end.

@@ -15,7 +15,7 @@ var stories = []func(w *world, t *topic, detour func() bool){
 	sharedAge, pinnedJobs, pinnedKeys, droppedJobs, deadJobs, deadLetters, deletedKeys, busyKey, fullCluster, disputedLimits, disputedKeys, agreedBlock, lowQuotas,
 	auditTrail, periodicJobs, settledLetters, overlappingBatches, formatSwitch,
 	changingPolicy, laggingCompaction, disputedLag, growingTopic, movedKeys, cutKeys, splitMajority, busyNeighbour,
-	groupCleanup, uniqueJobs, forgottenJobs, returningJobs, replayedTopic, lateCompaction,
+	groupCleanup, uniqueJobs, forgottenJobs, returningJobs, replayedTopic, lateCompaction, changingCompression,
 }
 
 // tell runs a story on a new topic, and then random steps.
@@ -444,6 +444,10 @@ func formatSwitch(w *world, t *topic, detour func() bool) {
 	w.deleteKey(t, keys[0])
 	w.pack(pick(w, t, nil))
 	w.findKey(t, q, keys[1])
+	w.setTopic(t, change{"Compression": record.Zstd})
+	if w.hasFormat4() {
+		w.alterConfigs(t, pairs{compressionType: "zstd"}, false)
+	}
 	w.upgrade()
 	w.add(t)
 	if detour() {

@@ -3,7 +3,6 @@ package deletions
 import (
 	"bytes"
 	"context"
-	"crypto/rand"
 	"fmt"
 	"slices"
 	"strings"
@@ -71,11 +70,15 @@ func (w *world) produce(t *topic, size int, delay time.Duration, keys ...string)
 	now := time.Now()
 	for _, key := range keys {
 		// "The age counts from the append, not from the record's timestamp."
-		r := &logv1.Record{Key: []byte(key), Value: make([]byte, size), Timestamp: now.AddDate(pick(w, -1, 0, 1), 0, 0).UnixNano()}
-		_, _ = rand.Read(r.Value) // it never fails
+		r := &logv1.Record{Key: []byte(key), Value: valueFor(t, size), Timestamp: now.AddDate(pick(w, -1, 0, 1), 0, 0).UnixNano()}
 		part.Records = append(part.Records, r)
 	}
 	details := fmt.Sprintf("%s at %d: keys %q, %d bytes each, delay %v", t.name, t.next(), keys, size, delay)
+	mayCompress := t.config.Compression == record.Zstd && size >= compressibleBytes
+	var compressedBefore float64
+	if mayCompress { // the metrics are slow to gather
+		compressedBefore = w.compressedBytes()
+	}
 	w.call("produce", details, func(ctx context.Context, cl *client.Client) (err error) {
 		parts := []*logv1.TopicRecords{part}
 		if delay == 0 {
@@ -86,6 +89,7 @@ func (w *world) produce(t *topic, size int, delay time.Duration, keys ...string)
 		_, err = logv1.NewJobsClient(cl.Conn()).Schedule(ctx, &logv1.ScheduleRequest{Parts: parts, Due: due})
 		return err
 	}, func() {
+		w.countIf("compressed batch", mayCompress && w.compressedBytes() > compressedBefore)
 		batch := t.next()
 		for _, r := range part.Records {
 			added := &item{batch: batch, key: string(r.Key), value: r.Value, appendedAt: now}

@@ -22,6 +22,8 @@ type view struct {
 
 var keyModes = map[string]record.KeyMode{"history": record.KeysHistory, "newest": record.KeysNewest}
 
+var compressions = map[string]record.Compression{"none": record.NoCompression, "zstd": record.Zstd}
+
 func blockOf(file *config.Node, topic string) (block config.Topic, exists bool) {
 	for _, b := range file.Declared {
 		if b.Name == record.BaseTopic(topic) {
@@ -42,6 +44,9 @@ func withBlock(c record.TopicConfig, file *config.Node, topic string) record.Top
 	c.AppendOnly = b.AppendOnly || c.AppendOnly
 	c.Partitions = max(uint32(b.Partitions), c.Partitions)
 	c.CompactionLag = cmp.Or(b.CompactionLag, c.CompactionLag)
+	if compression, isSet := compressions[b.Compression]; isSet {
+		c.Compression = compression
+	}
 	return c
 }
 
@@ -99,6 +104,12 @@ func (m *model) mayDeclare(t *topic, c record.TopicConfig) bool {
 		},
 	}
 	for _, field := range differences(t.config, c) {
+		if field == "Compression" { // "The leader's block decides, without a majority."
+			if !m.anyAccepts(m.leaders, func(file *config.Node) bool { return withBlock(t.config, file, t.name).Compression == c.Compression }) {
+				return false
+			}
+			continue
+		}
 		block := func(file *config.Node) record.TopicConfig { return withBlock(record.TopicConfig{}, file, t.name) }
 		isDeclared := m.anyAccepts(m.voters, func(file *config.Node) bool { return fieldOf(block(file), field).Equal(fieldOf(c, field)) })
 		if !isDeclared || fieldOf(c, field).IsZero() {
@@ -122,6 +133,9 @@ func (m *model) mayDeclare(t *topic, c record.TopicConfig) bool {
 }
 
 func (m *model) hasFormatFor(c record.TopicConfig) bool {
+	if c.Compression != record.NoCompression {
+		return m.format >= 5
+	}
 	return m.hasFormat4() || !c.AppendOnly && c.Partitions == 0 && c.CompactionLag == 0
 }
 

@@ -17,6 +17,7 @@ import (
 var steps = []func(*world){
 	(*world).put, (*world).putInPartition, (*world).delete, (*world).writeThroughKafka, (*world).writeThroughKafka,
 	(*world).readVersions, (*world).putIfUnchanged, (*world).putIfUnchanged, (*world).putIfExistence, (*world).work,
+	(*world).switchCompression,
 }
 
 // play runs rounds of random steps, each with one rare event at a random place. Every seed has all these events.
@@ -34,12 +35,14 @@ func (w *world) play(stepsPerRound int) {
 		}
 		w.check()
 	}
+	w.setCompression(true)
 	// A follower stops reading once it has what it expects. A last value of each key reveals any record that it has too many.
 	for i := range keyCount {
 		w.putAll([]write{{keyName(i), w.newValue()}}, func(*twin) string { return "" })
 	}
 	w.check()
 	w.drainQueues()
+	w.requireCompressedParts()
 }
 
 func (w *world) put() {
@@ -58,7 +61,9 @@ func (w *world) putInPartition() {
 func (w *world) putAll(writes []write, suffix func(*twin) string) {
 	var records []*logv1.Record
 	for _, r := range writes {
-		records = append(records, r.record())
+		padded := r.record()
+		padded.Headers = w.padding()
+		records = append(records, padded)
 		w.model.write(r)
 		w.model.jobs.add(r)
 	}

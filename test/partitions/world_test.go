@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -56,12 +57,16 @@ type world struct {
 	hasQueues bool
 	values    int      // how many the test has made up
 	steps     []string // for the report of a failure
+
+	isCompressed bool
+	registries   []*prometheus.Registry
 }
 
 func newWorld(t *testing.T, seed uint64) *world {
 	w := &world{t: t, ctx: t.Context(), rand: rand.New(rand.NewPCG(seed, 0)), model: newModel(), http: &http.Client{Transport: new(http.Transport)}}
 	w.cluster = clustertest.Start(t, func(o *devcluster.Options) {
 		o.Kafka = []string{"127.0.0.1:0"}
+		o.Registry = w.newRegistry
 		// A parallel test could take a port that the system has chosen, while its node is down.
 		o.Configure = func(n *config.Node) { n.Ports.RPC, n.Ports.Gossip, n.Ports.Admin = testutil.NodePorts(t) }
 	})

@@ -94,8 +94,9 @@ func (c *simClient) feed(ctx context.Context, n *simNode) {
 		_ = n.r.CreateTopic(ctx, simJobs, record.TopicConfig{RetainAge: []time.Duration{0, 20 * time.Second}[c.rng.IntN(2)]}, 0)
 	}
 	part := record.Part{Topic: simJobs, Count: 1 + c.rng.Uint32N(3)}
+	padding := c.padding(c.rng, n, simJobs)
 	for range part.Count {
-		rec := protowire.AppendString(protowire.AppendTag(nil, valueField, protowire.BytesType), tag("job %d", c.rng.Uint64()))
+		rec := protowire.AppendString(protowire.AppendTag(nil, valueField, protowire.BytesType), tag("job %d", c.rng.Uint64())+padding)
 		rec = protowire.AppendString(protowire.AppendTag(rec, keyField, protowire.BytesType), "kkk"[c.rng.IntN(4):])
 		part.Records = record.AppendToBatch(part.Records, rec)
 	}

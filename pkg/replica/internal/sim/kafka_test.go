@@ -95,7 +95,7 @@ func (c *kafkaClient) beginEpoch(s *kafkaStream) {
 // the same. Once in a long simulation, the parts do have such a size.
 func (c *kafkaClient) makeBatch(n *simNode, partition string, header record.KafkaBatch) *kafkaBatch {
 	parts := make([]record.Part, 1+c.rng.IntN(2)*c.rng.IntN(4))
-	padding := ""
+	padding := c.padding(c.rng, n, partition)
 	if !c.largeAt.IsZero() && time.Now().After(c.largeAt) {
 		c.largeAt = time.Time{}
 		parts = make([]record.Part, 3)

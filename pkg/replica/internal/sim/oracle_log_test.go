@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/logd-io/logd/internal/testutil/frametest"
 	"github.com/logd-io/logd/pkg/commitlog"
 )
 
@@ -80,7 +81,7 @@ func (o *oracle) checkLogMatching(id string, l *raft.Log, prevTerm uint64) {
 		if l.Type == raft.LogConfiguration {
 			o.configs[k] = fmt.Sprint(raft.DecodeConfiguration(l.Data).Servers)
 		}
-		for text := range tags(string(l.Data)) {
+		for text := range tags(string(frametest.Expand(l.Data))) {
 			o.packs.storedIn[text] = max(o.packs.storedIn[text], l.Index)
 		}
 		o.counts.Entries++

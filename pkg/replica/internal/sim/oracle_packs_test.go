@@ -14,6 +14,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil/frametest"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/machine"
 	"github.com/logd-io/logd/pkg/replica/manifest"
@@ -245,6 +246,8 @@ func (o *oracle) checkPurged(n *simNode, purge uint64, decoder *zstd.Decoder) {
 		data, _ := vfs.ReadFile(disk, file) // nothing changes this copy of the disk
 		if strings.HasPrefix(file, simPackDir) {
 			data, _ = decoder.DecodeAll(data, nil) // as far as the file is written
+		} else {
+			data = frametest.Expand(data)
 		}
 		for text := range tags(string(data)) {
 			if index := o.packs.storedIn[text]; index > 0 && index <= purge && !slices.ContainsFunc(o.model.tagged[text], mayRemain) {

@@ -227,6 +227,7 @@ func (o *oracle) checkOutcomes(id string, l *raft.Log, outcomes []machine.Outcom
 				o.violateLocked("offsets", "%s publishes %+v for %d records at position %d", id, pub, len(records), len(o.content))
 				return
 			}
+			o.checkFrame(id, l.Data, pub[0], a)
 			pub = pub[1:]
 			for _, msg := range records {
 				if a.first == nil {

@@ -24,7 +24,10 @@ func TestPacksThroughFaults(t *testing.T) {
 	for seed := range uint64(3) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
-			res := simulate(t, simOptions{seed: seed, oldLogs: seed > 0, length: 20 * time.Second, packs: true, consumers: seed > 0, keys: seed != 1, bucket: seed == 2, partitions: seed == 0})
+			res := simulate(t, simOptions{
+				seed: seed, oldLogs: seed > 0, length: 20 * time.Second, packs: true, consumers: seed > 0, keys: seed != 1, bucket: seed == 2,
+				partitions: seed == 0, compression: seed != 1,
+			})
 			t.Logf("%v virtual; %s", res.virtual.Round(time.Second), res.counts)
 			if res.found != nil {
 				t.Fatal(res.report(seed))

@@ -206,11 +206,12 @@ func (p *simWriter) makePart(n *simNode, name string) record.Part {
 	if p.rng.IntN(4) == 0 && (t.HasKeys() || p.rng.IntN(10) == 0) {
 		records = []string{string(record.Tombstone([]byte(nextKey()), int64(p.unique())))}
 	} else {
+		padding := p.padding(p.rng, n, part.Topic)
 		for range 1 + p.rng.IntN(5) {
 			if p.rng.IntN(5) == 0 {
-				records = append(records, p.text())
+				records = append(records, p.text()+padding)
 			} else {
-				records = append(records, keyedRecord(nextKey(), p.text()))
+				records = append(records, keyedRecord(nextKey(), p.text()+padding))
 			}
 		}
 	}

@@ -24,6 +24,7 @@ func TestSearch(t *testing.T) {
 		"keys":       {length: 30 * time.Second, consumers: true, packs: true, keys: true},
 		"bucket":     {length: 30 * time.Second, consumers: true, packs: true, bucket: true},
 		"partitions": {length: 30 * time.Second, packs: true, partitions: true},
+		"compressed": {length: 30 * time.Second, consumers: true, packs: true, keys: true, compression: true},
 		"rollbacks":  {length: time.Minute, rollbacks: true},
 	} {
 		for opt.seed = 1; opt.seed <= 100; opt.seed++ {

@@ -81,8 +81,9 @@ func (p *simProxy) makeGroup(n *simNode, seq uint64) []record.Part {
 	for i := range group {
 		part := &group[i]
 		*part = record.Part{Topic: simName(p.rng), Count: uint32(1 + p.rng.IntN(3)), Joined: i > 0, Refused: p.rng.IntN(40) == 0}
+		padding := p.w.padding(p.rng, n, part.Topic)
 		for range part.Count {
-			part.Records = append(part.Records, framed(p.recordOf(tag("%d.%d/%d", p.number, p.epoch, seq)))...)
+			part.Records = append(part.Records, framed(p.recordOf(tag("%d.%d/%d", p.number, p.epoch, seq)+padding))...)
 			seq++
 		}
 		p.useKey(part, seq)

@@ -35,6 +35,8 @@ type counts struct {
 	WholePages, Bookmarks, FollowedGrowths, StoppedFollowers      int
 	KafkaAcks, KafkaJoined, KafkaLarge, KafkaRetries              int
 	KafkaDuplicates, KafkaGaps, KafkaFenced, KafkaTombstones      int
+
+	Compressed, CompressedPieces, CompressedKafka, EndedCompressions int
 }
 
 type event struct {

@@ -45,6 +45,8 @@ type simOptions struct {
 	partitions bool // further clients use topics with several partitions, some of them as Kafka's producers
 	oldLogs    bool // the nodes begin on logs of format 1, and crash around the switch
 
+	compression bool // topics switch compression on and off, and some parts are large enough for it
+
 	maxAppendBytes int // lowers raftnet.Options.MaxBytes, whose default these small records never reach
 }
 
@@ -414,6 +416,9 @@ func simulate(t *testing.T, opt simOptions) (res simResult) {
 		if opt.partitions {
 			w.startPartitionClients()
 		}
+		if opt.compression {
+			w.spawn(w.switchCompression)
+		}
 		switch {
 		case opt.script != nil:
 			opt.script(w)
@@ -432,6 +437,9 @@ func simulate(t *testing.T, opt simOptions) (res simResult) {
 		}
 		if opt.partitions {
 			w.awaitPartitionEvents()
+		}
+		if opt.compression {
+			w.awaitCompressionEvents()
 		}
 		close(w.stop)
 		w.wg.Wait()

@@ -1,0 +1,79 @@
+package deletions
+
+import (
+	"bytes"
+	"crypto/rand"
+	"time"
+
+	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/pkg/record"
+)
+
+// Compression has no rule about records: it "changes how new records are stored, and nothing about which are kept". This file
+// has the rules for the setting itself, and leads topics to compressed records.
+
+const (
+	compressionType = "compression.type"
+	// compressibleBytes is a size of a value from which the leader compresses it.
+	compressibleBytes = 9 << 10
+)
+
+// valueFor returns a random value. In a compressed topic, a quarter of it is zeros, since the leader pauses after a batch that
+// does not shrink.
+func valueFor(t *topic, size int) []byte {
+	value := make([]byte, size)
+	if t.config.Compression == record.Zstd {
+		size -= size / 4
+	}
+	_, _ = rand.Read(value[:size]) // it never fails
+	return value
+}
+
+// minStoredBytes returns a lower bound of what a value takes on disk.
+func minStoredBytes(value []byte) int { return len(bytes.TrimRight(value, "\x00")) }
+
+// compressedBytes returns how much the leader has compressed since its start.
+func (w *world) compressedBytes() float64 {
+	return testutil.Sum(w.t, w.cluster.leader().metrics, "logd_replica_compression_input_bytes_total")
+}
+
+// withCompressionOf follows: "zstd is the topic's compression, and every other value switches that off", from format 5 on.
+func (m *model) withCompressionOf(edits, given pairs, c record.TopicConfig) record.TopicConfig {
+	if _, isEdited := edits[compressionType]; isEdited {
+		c.Compression = record.NoCompression
+	}
+	if given[compressionType] == "zstd" && m.format >= 5 {
+		c.Compression = record.Zstd
+	}
+	return c
+}
+
+// adoptCompression follows: "Format 4 only stores the value, and the switch applies it."
+func (m *model) adoptCompression() {
+	for _, t := range m.topics {
+		t.configure(m.withCompressionOf(nil, m.topics[t.base()].given, t.config))
+	}
+}
+
+// changingCompression lets erasures, compaction and retention meet compressed batches between plain ones.
+func changingCompression(w *world, t *topic, detour func() bool) {
+	w.setTopic(t, change{"Keys": record.KeysHistory, "TombstoneAge": 5 * time.Second})
+	w.produceSome(t, 0)
+	w.alterConfigs(t, pairs{compressionType: "zstd"}, false)
+	w.produce(t, compressibleBytes, 0, keys...)
+	w.rewindCursor(t, "one", 0)
+	w.readCursor(t, "one")
+	w.eraseKey(t, keys[1])
+	w.setTopic(t, change{"Compression": record.NoCompression})
+	w.produceSome(t, 0)
+	w.declare(w.byRole(), t.name, change{"Compression": "zstd"})
+	w.sleep(time.Second)
+	w.produce(t, compressibleBytes, 0, keys[0], keys[0], keys[2])
+	if detour() {
+		return
+	}
+	w.setTopic(t, change{"Keys": record.KeysNewest})
+	w.pack(t)
+	w.produce(t, compressibleBytes, 0, keys...)
+	w.trim(t, t.next()-1)
+}
