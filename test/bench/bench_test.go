@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/test/bench/internal/work"
 	"github.com/logd-io/logd/test/harness"
 )
 
@@ -135,7 +136,18 @@ func TestTargetsBelongToTheSuite(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, []string{listener, kafka}, b.systemNames())
 	_, err = parse([]string{"kafka", "-targets", "nginx"})
-	require.ErrorContains(t, err, `"nginx" is not one of logproxy, listener, kafka-fsync, kafka`)
+	require.ErrorContains(t, err, `"nginx" is not one of logproxy, listener, kafka-fsync, kafka, limit`)
+}
+
+func TestKindsReplaceThoseOfAScenario(t *testing.T) {
+	b, err := parse([]string{"speed"})
+	require.NoError(t, err)
+	require.Equal(t, []work.Kind{work.JSON}, b.kindsOr(work.JSON))
+	b, err = parse([]string{"speed", "-kinds", "random,mixed"})
+	require.NoError(t, err)
+	require.Equal(t, []work.Kind{work.Random, work.Mixed}, b.kindsOr(work.JSON))
+	_, err = parse([]string{"speed", "-kinds", "xml"})
+	require.ErrorContains(t, err, `-kinds: "xml" is not one of json, mixed, random`)
 }
 
 func TestKeptCleanupsOutlastTheirScenario(t *testing.T) {
