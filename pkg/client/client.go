@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/experimental"
 
+	"github.com/logd-io/logd/internal/rpc/batched"
 	"github.com/logd-io/logd/internal/rpc/buffers"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
@@ -101,7 +102,10 @@ func Dial(address string, conf *tls.Config, opts ...grpc.DialOption) (*Client, e
 		// A server that restarts is back in a moment. By default, gRPC's pause between attempts grows to
 		// two minutes.
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: reconnectBackoff(), MinConnectTimeout: 20 * time.Second}),
-	}, opts, []grpc.DialOption{grpc.WithResolvers(new(resolverBuilder))})...) // gRPC takes a scheme's first resolver
+	}, opts, []grpc.DialOption{
+		grpc.WithResolvers(new(resolverBuilder)),                 // gRPC takes a scheme's first resolver
+		grpc.WithChainStreamInterceptor(batched.DecompressAhead), // below the caller's interceptors
+	})...)
 	if err != nil {
 		return nil, fmt.Errorf("dial %s: %w", address, err)
 	}

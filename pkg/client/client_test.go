@@ -49,17 +49,17 @@ func serve(t *testing.T, s logv1.LogServer, lis net.Listener, opts ...grpc.Serve
 	testutil.Serve(t, srv, lis)
 }
 
-func dial(t *testing.T, s logv1.LogServer) *client.Client {
+func dial(t *testing.T, s logv1.LogServer, opts ...grpc.DialOption) *client.Client {
 	t.Helper()
 	lis := testutil.Listen(t)
 	serve(t, s, lis)
-	return connect(t, lis)
+	return connect(t, lis, opts...)
 }
 
 // connect returns a client of the server on lis. The client ends with the test.
-func connect(t *testing.T, lis net.Listener) *client.Client {
+func connect(t *testing.T, lis net.Listener, opts ...grpc.DialOption) *client.Client {
 	t.Helper()
-	c, err := client.Dial(lis.Addr().String(), nil)
+	c, err := client.Dial(lis.Addr().String(), nil, opts...)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	return c

@@ -16,9 +16,10 @@ type Decoder struct {
 	// Lends makes the records of a response valid only until Release. The bytes of a response always are.
 	Lends bool
 
-	hasBadFrames bool
-	message      *[]byte // lent, and from the pool; may be nil
-	records      *slab   // lent; may be nil
+	hasBadFrames  bool
+	expandedBytes int     // the size of the last response that had frames, once they were decompressed
+	message       *[]byte // lent, and from the pool; may be nil
+	records       *slab   // lent; may be nil
 }
 
 // Option returns the option for the stream's call.
@@ -40,21 +41,29 @@ func (d *Decoder) Release() {
 	}
 }
 
-// load makes d.message a response without frames.
-func (d *Decoder) load(data mem.BufferSlice) error {
+// copyOf returns a received message in a buffer of the pool.
+func copyOf(data mem.BufferSlice) *[]byte {
+	message := buffers.Pool.Get(data.Len())
+	data.CopyTo(*message)
+	return message
+}
+
+// withoutFrames takes over a response in a buffer of the pool, and returns it with plain records in place of its frames.
+func withoutFrames(message *[]byte, withTimes bool) (*[]byte, error) {
+	expanded, err := expand(*message, withTimes)
+	if err == nil && expanded == nil {
+		return message, nil
+	}
+	buffers.Pool.Put(message)
+	return expanded, err
+}
+
+// adopt makes a result of withoutFrames the current response, and returns its error.
+func (d *Decoder) adopt(message *[]byte, err error) error {
 	d.Release()
-	d.message = buffers.Pool.Get(data.Len())
-	data.CopyTo(*d.message)
-	expanded, err := expand(*d.message, d.WithTimes)
-	if err != nil {
-		d.hasBadFrames = true
-		return err
-	}
-	if expanded != nil {
-		buffers.Pool.Put(d.message)
-		d.message = expanded
-	}
-	return nil
+	d.message = message
+	d.hasBadFrames = err != nil
+	return err
 }
 
 type streamCodec struct {
@@ -63,10 +72,23 @@ type streamCodec struct {
 }
 
 func (c streamCodec) Unmarshal(data mem.BufferSlice, v any) error {
-	d := c.d
-	if err := d.load(data); err != nil {
+	received := copyOf(data)
+	if ahead, ok := v.(*arrival); ok { // this is another goroutine, which must not use the Decoder
+		ahead.message = received
+		return nil
+	}
+	if err := c.d.adopt(withoutFrames(received, c.d.WithTimes)); err != nil {
 		return err
 	}
+	if c.d.message != received {
+		c.d.expandedBytes = len(*c.d.message)
+	}
+	return c.decode(v)
+}
+
+// decode fills v from the current response.
+func (c streamCodec) decode(v any) error {
+	d := c.d
 	switch m := v.(type) {
 	case *logv1.ConsumeResponse:
 		if d.Lends {
