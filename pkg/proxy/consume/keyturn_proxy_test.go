@@ -20,7 +20,6 @@ import (
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/pkg/proxy/forward/forwardtest"
 	"github.com/logd-io/logd/pkg/proxy/internal/hedge"
 	"github.com/logd-io/logd/pkg/proxy/route"
 )
