@@ -98,7 +98,7 @@ topic create -keys newest -tombstone-age 7d prices`,
 func topicSetCommand() cli.Command {
 	return cli.Command{
 		Name:     "topic set",
-		Synopsis: "Change a topic's retention, keys, partitions or compression",
+		Synopsis: "Change a topic's retention or other settings",
 		Args:     "<topic>",
 		Long: `Changes the settings that you name, and leaves the others. A shorter period or a smaller size
 deletes records permanently. On a terminal, the command asks before it sets a size that the

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/memlog"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
 	"github.com/logd-io/logd/pkg/record"
@@ -38,10 +39,27 @@ func (lateTopics) ProduceBatchStream(stream logv1.Topics_ProduceBatchStreamServe
 	return nil
 }
 
+// lateLog is lateTopics for streams of single records, which the benchmark sends.
+type lateLog struct{ memoryLog }
+
+func (*lateLog) ProduceStream(stream logv1.Log_ProduceStreamServer) error {
+	var count uint64
+	for _, err := stream.Recv(); err == nil; _, err = stream.Recv() {
+		count++
+	}
+	for offset := range count {
+		if err := stream.Send(&logv1.ProduceResponse{Offset: offset}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 func TestTheCommandsBoundTheirWindowInBytes(t *testing.T) {
 	const count = 3 * client.DefaultWindow
 	srv, lis := grpc.NewServer(), testutil.Listen(t)
 	logv1.RegisterTopicsServer(srv, lateTopics{})
+	logv1.RegisterLogServer(srv, &lateLog{memoryLog{memlog.Of()}})
 	testutil.Serve(t, srv, lis)
 	addr := lis.Addr().String()
 

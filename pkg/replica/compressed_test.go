@@ -154,6 +154,11 @@ func (w *twins) describe(n *node, name string) (lines []string) {
 		batches, err := topics.ReadFrom(t, at, limit, func(n int) []byte { return make([]byte, n) })
 		require.NoError(w.t, err)
 		for _, b := range batches {
+			at = b.Next()
+			if b.IsHole() {
+				lines = append(lines, slices.Repeat([]string{"hole"}, int(b.Count))...)
+				continue
+			}
 			records, _ := testutil.Records[[]byte](b.Records)
 			require.Len(w.t, records, int(b.Count))
 			for _, rec := range records {
@@ -162,7 +167,6 @@ func (w *twins) describe(n *node, name string) (lines []string) {
 				}
 				lines = append(lines, string(rec))
 			}
-			at = b.Next()
 		}
 	}
 	if t.HasKeys() {

@@ -78,8 +78,8 @@ func TestAllNodesPackTheFramesOfTheLogAndRepairACorruptOne(t *testing.T) {
 		corrupt := bytes.Clone(intact)
 		corrupt[at+len(inLog.Data)/2] ^= 1
 		n := c.followers()[0]
-		require.NoError(t, n.stop()) // a running node may have the file open
 		n.replacePack(file, corrupt)
+		require.NoError(t, n.stop()) // a running node may have the old file open
 		n.start()
 		n.await("ready", func(v replica.View) bool { return v.Ready })
 		_, err = n.firstFrame()

@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/proto"
 
@@ -81,8 +80,7 @@ func (r *topicRig) responsesOf(req *logv1.TopicConsumeRequest, count int) (shown
 }
 
 func TestOnlyAStreamThatAsksGetsFrames(t *testing.T) {
-	reg := prometheus.NewRegistry()
-	r := startCompressed(t, 1, func(c *server.Config) { c.Registerer = reg })
+	r := startCompressed(t, 1)
 	r.fillFrame("orders", 10<<10)
 	r.fill("orders", "small")
 	r.fillFrame("orders", 10<<10)
@@ -91,7 +89,7 @@ func TestOnlyAStreamThatAsksGetsFrames(t *testing.T) {
 		shown, _ := r.responsesOf(req, 7-int(req.Offset))
 		return shown
 	}
-	sent := func() float64 { return testutil.Sum(t, reg, "logd_reads_compressed_bytes_total") }
+	sent := func() float64 { return testutil.Sum(t, r.reg, "logd_reads_compressed_bytes_total") }
 	require.NotContains(t, read(&logv1.TopicConsumeRequest{}), "[")
 	require.NotContains(t, read(&logv1.TopicConsumeRequest{Cursor: "c", WithCompressed: true}), "[")
 	require.Zero(t, sent())

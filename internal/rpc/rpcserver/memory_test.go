@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"github.com/logd-io/logd/internal/limits/membudget"
+	"github.com/logd-io/logd/internal/rpc/rpcserver"
 	"github.com/logd-io/logd/internal/testutil"
 )
 

@@ -61,7 +61,7 @@ var importTable = deptest.May{
 	{Package: "pkg/proxy/relay", Imports: []string{"pkg/proxy/route", "pkg/apierr", "pkg/record"}},
 	{Package: "pkg/proxy/session", Imports: []string{"pkg/apierr", "pkg/record"}},
 	{Package: "pkg/proxy/produce", Imports: []string{"pkg/proxy/leader", "pkg/proxy/relay", "pkg/proxy/session", "pkg/proxy/route", "pkg/api/...", "pkg/apierr", "pkg/record"}},
-	{Package: "pkg/proxy/consume", Imports: []string{"pkg/proxy/internal/hedge", "pkg/proxy/leader", "pkg/proxy/relay", "pkg/proxy/session", "pkg/proxy/route", "pkg/api/...", "pkg/apierr", "pkg/record"}},
+	{Package: "pkg/proxy/consume", Imports: []string{"pkg/proxy/internal/hedge", "pkg/proxy/leader", "pkg/proxy/relay", "pkg/proxy/session", "pkg/proxy/route", "pkg/api/...", "pkg/apierr", "pkg/balance", "pkg/record"}},
 	{Package: "pkg/proxy/leader", Imports: []string{"pkg/record", "pkg/proxy/relay", "pkg/proxy/route", "pkg/apierr"}},
 	{Package: "pkg/proxy/consumer", Imports: []string{"pkg/record", "pkg/proxy/leader", "pkg/proxy/relay", "pkg/proxy/session", "pkg/proxy/route", "pkg/api/...", "pkg/apierr"}},
 	{Package: "pkg/proxy/manage", Imports: []string{"pkg/proxy/leader", "pkg/proxy/relay", "pkg/api/...", "pkg/apierr"}},

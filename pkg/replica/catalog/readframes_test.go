@@ -48,9 +48,14 @@ func (s *store) putFramesIn(partitions ...int) {
 
 // inEachPlace runs a test on a new store for the log, the packs and the bucket. move brings the records there.
 func inEachPlace(t *testing.T, config record.TopicConfig, test func(t *testing.T, s *store, move func())) {
+	inEachPlaceWithCache(t, config, commitlog.DefaultCacheBytes, test)
+}
+
+// inEachPlaceWithCache is inEachPlace with another size of the log's cache.
+func inEachPlaceWithCache(t *testing.T, config record.TopicConfig, cacheBytes int64, test func(t *testing.T, s *store, move func())) {
 	for i, place := range places {
 		t.Run(place.name, func(t *testing.T) {
-			s := openStore(t, config)
+			s := openStoreOn(t, openOn(t, memfs.New(), cacheBytes), memfs.New(), config)
 			s.allowFrames()
 			test(t, s, func() {
 				for _, earlier := range places[:i+1] {
@@ -199,7 +204,7 @@ func TestAFrameIsDecodedIntoTheCallersMemory(t *testing.T) {
 	require.Greater(t, provided, 20<<10)
 }
 
-// corrupt flips a bit in the only copy of some bytes in a directory.
+// corrupt flips a bit in each copy of some bytes in a directory. A merge leaves a second one in its input.
 func corrupt(t *testing.T, disk *memfs.FS, dir string, content []byte) {
 	names, err := disk.List(dir)
 	require.NoError(t, err)
@@ -211,7 +216,7 @@ func corrupt(t *testing.T, disk *memfs.FS, dir string, content []byte) {
 			copies++
 		}
 	}
-	require.Equal(t, 1, copies)
+	require.NotZero(t, copies)
 }
 
 // Nothing on the node decodes a frame that passes, so only its checksum can show the corruption.
@@ -232,7 +237,11 @@ func TestACorruptFrameStaysOnTheNodeAndAwaitsRepair(t *testing.T) {
 			corrupt(t, disk, dir, pieces[1].Frame.Data)
 			require.Equal(t, "[0-1]", s.piecesOf(0, 0))
 			_, err = s.ReadPieces(s.partition(0), 1, 1<<20, catalog.MaxFrameBytes, allocate)
-			require.ErrorAs(t, err, new(*commitlog.CorruptError))
+			if dir == "log" {
+				require.ErrorAs(t, err, new(*commitlog.CorruptError))
+			} else {
+				require.ErrorIs(t, err, pack.ErrMissing, "the node has turned to the bucket, which is empty")
+			}
 			require.Equal(t, 1, len(s.log.Damage())+len(s.Packs.Missing(s.View().Runs)), "what awaits repair")
 		})
 	}
@@ -280,7 +289,7 @@ func TestAFrameWithARevivedValueIsDecoded(t *testing.T) {
 	require.Equal(t, "0:0 1, 0:[2-3]", s.framesOf(s.reader(whole(false))))
 }
 
-// The read calls its buffer function after it has chosen its files.
+// The read calls its buffer function after it has chosen its files, unless the log's cache has the records.
 func TestNoFrameEscapesAChangeDuringTheRead(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(*store)
@@ -292,7 +301,7 @@ func TestNoFrameEscapesAChangeDuringTheRead(t *testing.T) {
 		"a trim":                        {func(s *store) { s.trim(0, 1) }, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inEachPlace(t, record.TopicConfig{}, func(t *testing.T, s *store, move func()) {
+			inEachPlaceWithCache(t, record.TopicConfig{}, 1, func(t *testing.T, s *store, move func()) {
 				s.putFramesIn(0, 0)
 				move()
 				change := c.change

@@ -22,6 +22,8 @@ func requireGated[Config record.TopicConfig | record.QueueConfig](t *testing.T, 
 		switch v := reflect.ValueOf(&c).Elem().FieldByIndex(field.Index); {
 		case v.CanInt():
 			v.SetInt(int64(time.Hour))
+		case field.Type == reflect.TypeFor[record.Compression]():
+			v.SetUint(uint64(record.Zstd))
 		case v.CanUint():
 			v.SetUint(2) // one partition is stored as 0
 		case v.Kind() == reflect.String:

@@ -188,7 +188,8 @@ func TestReadCompressedFromTheBucket(t *testing.T) {
 			<-InBucket(err).Done
 
 			got, err := r.With(NoWait).ReadCompressed(r.m.Runs, readOf(1, 0))
-			require.Equal(t, !isCorrupt, r.IsInBucket(file))
+			_, isSuspect := r.Suspects()[file]
+			require.Equal(t, isCorrupt, isSuspect)
 			if isCorrupt {
 				require.ErrorContains(t, err, errWrongGuard.Error())
 				return

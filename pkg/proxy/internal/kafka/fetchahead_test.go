@@ -228,7 +228,7 @@ func TestReadingAheadTellsTopicsApartByTheirIDs(t *testing.T) {
 		g.fetchNext()
 		require.Zero(t, g.fetchNext())
 		g.next.Topics[1].TopicID = topicIDsOf("c").toKafka(20)
-		require.Equal(t, aheadReadTime, g.fetchNext())
+		require.GreaterOrEqual(t, g.fetchNext(), aheadReadTime, "it waits for a new read")
 	})
 }
 

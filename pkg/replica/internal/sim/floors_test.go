@@ -184,14 +184,19 @@ func (o *oracle) checkLimits() {
 		if !t.config.HasOwnRetention() || t.config.KeepUnfinished || t.lowest == 0 || t.records[t.lowest-1].hiddenBy != simEntry(o.applied) {
 			continue
 		}
+		// Whole batches go, and the last record of a batch may be its smallest.
+		first := t.lowest - 1
+		for first > 0 && t.records[first-1].appendedBy == t.records[first].appendedBy {
+			first--
+		}
 		var size int64
-		for _, r := range t.records[t.lowest-1:] {
+		for _, r := range t.records[first:] {
 			size += int64(len(r.text))
 		}
 		age := time.Since(time.Unix(0, t.records[t.lowest-1].appended))
 		switch {
 		case t.config.RetainAge > 0 && age >= t.config.RetainAge:
-		case t.config.RetainSize > 0 && size >= t.config.RetainSize/4: // the limit counts framing too, and whole batches go
+		case t.config.RetainSize > 0 && size >= t.config.RetainSize/4: // the limit counts framing too
 			o.counts.SizeCuts++
 		default:
 			o.violateLocked(ruleRetained, "entry %d deletes record %d of %s (%v), %v old and %d bytes from the end", o.applied, t.lowest-1, t.name, t.config, age, size)
