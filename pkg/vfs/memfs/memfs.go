@@ -89,6 +89,16 @@ func (f *FS) CrashAt(n int, seed uint64) *FS {
 	return f.crashed(f.replay(n), Random(seed))
 }
 
+// CrashWithZerosAt is CrashAt for a disk whose free space reads as zeros. No sector of a removed file then appears in
+// another file, so a search for deleted data finds only what the program itself has left.
+func (f *FS) CrashWithZerosAt(n int, seed uint64) *FS {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	d := f.replay(n).clone()
+	d.freed = nil
+	return f.crashed(d, Random(seed))
+}
+
 // CrashWith is CrashAt with the decisions of ch.
 func (f *FS) CrashWith(n int, ch Chooser) *FS {
 	f.mu.Lock()
