@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/codes" //nolint:depguard // a bad response gets the code that gRPC would give it
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
 )
@@ -35,7 +35,7 @@ func DecompressAhead(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.Clie
 
 type aheadStream struct {
 	grpc.ClientStream
-	ctx   context.Context // the caller's; that of the stream ends before its last responses are taken
+	ctx   context.Context //nolint:containedctx // the caller's; that of the stream ends before its last responses are taken
 	codec streamCodec
 	// arrivals is nil while the caller receives by itself. Afterwards it has the responses in their order, and then the
 	// stream's error. It is closed when nothing more follows.

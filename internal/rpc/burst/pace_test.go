@@ -2,13 +2,13 @@ package burst_test
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/limits/membudget"
 	"github.com/logd-io/logd/internal/rpc/burst"
+	"github.com/logd-io/logd/internal/testutil"
 )
 
 // fill returns the memory of a full burst of 1,000-byte records.
@@ -23,7 +23,7 @@ func fill(b *burst.Builder) int {
 }
 
 func TestOnlyAFastReaderGetsLargeMessages(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
 		budget := membudget.New(64<<20, nil)
 		b := &burst.Builder{Account: budget.For("a"), Pace: new(burst.Pace)}
 		for taken := 0; taken < 17<<20; taken += burst.MaxJoinedBytes {

@@ -178,7 +178,7 @@ func TestRandomCallsKeepBothKindsOfSettingsInStep(t *testing.T) {
 		for range 10 {
 			edits := editsOf(pick(retentionMs, retentionBytes, tombstoneMs, minCompactionMs) + pick("", "=-1", "=0", "=1500", "=3600000", "="+maxLong) +
 				";" + pick(cleanupPolicy+pick("", "=compact", "=delete", "+=delete", "-=compact"), "segment.ms=1", FactorSetting+pick("", "=2"),
-					compressionType+pick("", "=zstd", "=lz4")))
+				compressionType+pick("", "=zstd", "=lz4")))
 			switch rng.IntN(3) {
 			case 0:
 				topic, _ = topic.Alter(edits)

@@ -48,7 +48,7 @@ func BenchmarkFlush(b *testing.B) {
 				r := benchRig(b, kind)
 				r.splits = form != "whole"
 				r.compresses = form == "reused"
-				log := replay(r.batches(0, r.end()))
+				log := replay(b, r.batches(0, r.end()))
 				for b.Loop() {
 					task := r.task()
 					task.PackBytes = 64 << 20
@@ -68,9 +68,10 @@ func BenchmarkFlush(b *testing.B) {
 }
 
 // replay runs a sequence once, and yields its batches any number of times.
-func replay(batches iter.Seq2[*Batch, error]) iter.Seq2[*Batch, error] {
+func replay(t testing.TB, batches iter.Seq2[*Batch, error]) iter.Seq2[*Batch, error] {
 	var all []*Batch
-	for b := range batches {
+	for b, err := range batches {
+		require.NoError(t, err)
 		all = append(all, b)
 	}
 	return func(yield func(*Batch, error) bool) {
