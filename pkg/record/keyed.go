@@ -169,6 +169,9 @@ type KeyLookup struct {
 	Position Position
 
 	PartitionID uint64 // of the record, after a lookup in several partitions
+	// NullsSince is the index of the last entry that has turned null values of the record's partition into tombstones. A later
+	// one may have deleted the key without a new record.
+	NullsSince uint64
 }
 
 // HolderID returns the id of the partition that has the record.

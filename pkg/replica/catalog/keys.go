@@ -257,7 +257,7 @@ func (c *Catalog) Refresh(l *Lookup, topic string) error {
 		case ok && r.IsTombstone:
 			now = record.KeyLookup{}
 		case ok:
-			now = record.KeyLookup{Exists: true, Offset: r.Offset, Position: r.Position}
+			now = record.KeyLookup{Exists: true, Offset: r.Offset, Position: r.Position, NullsSince: k.Keys.Nulls.Since}
 		}
 		now.TopicID, now.Next = k.ID, k.Next
 		l.KeyLookup = now

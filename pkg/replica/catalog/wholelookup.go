@@ -41,6 +41,7 @@ func (c *Catalog) refreshWhole(l *Lookup, base string) error {
 			now = record.KeyLookup{}
 		case ok:
 			now = record.KeyLookup{Exists: true, Offset: r.Offset, Position: r.Position, PartitionID: r.Topic}
+			now.NullsSince = k.holderOf(&r).Keys.Nulls.Since
 		}
 		now.TopicID = k.ID
 		now.Next = next

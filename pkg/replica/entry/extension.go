@@ -43,6 +43,7 @@ const (
 	// wholeConditionExtension is a condition that covers all partitions of its topic.
 	wholeConditionExtension Extension = "a condition on a key in all partitions"
 	// TombstonesExtension tells a copy or an import which null values are tombstones, or that the last tombstone may expire.
+	// In a condition, it tells which of them the lookup has taken for tombstones.
 	TombstonesExtension Extension = "the tombstones of a compacted Kafka topic"
 	// CheckedCutExtension is a CutCheck, or what a copy or an import must know of the cuts in its source.
 	CheckedCutExtension Extension = "the keys that a trim or a size limit has made doubtful"
@@ -245,6 +246,8 @@ func partExtension(p *record.Part) (_ Extension, topic string) {
 		return LargeExtension, p.Topic
 	case p.If != nil && p.If.IsWhole:
 		return wholeConditionExtension, p.Topic
+	case p.If != nil && p.If.Found.NullsSince != 0:
+		return TombstonesExtension, p.Topic
 	case p.Kafka != nil:
 		return kafkaExtension, p.Topic
 	case p.NamesPartition, p.Spread != record.Spread{}:

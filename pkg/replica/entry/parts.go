@@ -30,7 +30,7 @@ const (
 	partHasExtras
 
 	partFixedBytes    = 1 + 1 + 4 + 4
-	maxConditionBytes = 1 + 3*2 + 8*11
+	maxConditionBytes = 1 + 3*2 + 9*11
 	maxExtrasBytes    = 1 + 6*2 + 3*11 + 4 + 6 // a spread is smaller than the fields of Kafka, which it excludes
 )
 
@@ -47,6 +47,7 @@ func conditionFields(k *record.KeyCondition, c *row.Codec) {
 	c.Bool(9, &k.IsWhole)
 	row.Int(c, 10, &k.PartitionID)
 	row.Int(c, 11, &k.Found.PartitionID)
+	row.Int(c, 12, &k.Found.NullsSince)
 }
 
 // partExtras has what format 4 adds to a part. The flags are used up, so later additions go here too.
@@ -301,7 +302,7 @@ func hasValidSpread(p *record.Part) bool {
 
 func hasValidCondition(p *record.Part) bool {
 	c := p.If
-	// The fields of format 5 come only with IsWhole, by which the gate knows them.
+	// The ids of partitions come only with IsWhole, by which the gate knows them.
 	fitsScope := c.PartitionID == 0 && c.Found.PartitionID == 0
 	if c.IsWhole {
 		fitsScope = p.HasOneKey()

@@ -155,7 +155,14 @@ func (m *Machine) newestOfKey(t *Topic, p *record.Part, isWhole bool) (_ record.
 		begin = m.beginOfWhole(scope)
 	}
 	found := p.If.Found
-	return found, found.TopicID == topicID && found.Next == begin
+	return found, found.TopicID == topicID && found.Next == begin && !m.hasNewerTombstones(found)
+}
+
+// hasNewerTombstones reports whether the record of a lookup may have become a tombstone since. The leader awaits earlier appends
+// before its lookup, but a change of the topic may still come between the lookup and its entry.
+func (m *Machine) hasNewerTombstones(found record.KeyLookup) bool {
+	holder := m.topics.byID.Get(found.HolderID())
+	return found.Exists && holder != nil && holder.Keys.Nulls.Since != found.NullsSince
 }
 
 // hasFreedKey reports whether the record at an offset of t no longer keeps its key from a new job: a queue of t is unique, and

@@ -4,13 +4,16 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/protobuf/proto"
 
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
-// newGrown has the topic k of newWithKeys, after a growth to three partitions. It returns the lookups from before the growth.
+// newGrown has the topic k of newWithKeys, after a growth to three partitions. It returns lookups from between the
+// switch of the format and the growth.
 func newGrown(t *testing.T) (m *target, present, absent record.KeyLookup) {
 	m, present, absent = newWithKeys(t)
 	m.requireVerdict(machine.Accepted, entry.SetFormat(entry.FormatExtended, entry.Limits{Max: 9}))
@@ -18,6 +21,8 @@ func newGrown(t *testing.T) (m *target, present, absent record.KeyLookup) {
 	m.requireVerdict(machine.Accepted, entry.ChangeTopic(entry.TopicChange{
 		Op: entry.Update, Name: "k", Config: record.TopicConfig{Partitions: 3}, Fields: record.SetsPartitions,
 	}))
+	k, _ := m.Topic("k")
+	present.NullsSince = k.Keys.Nulls.Since // the switch to format 5 has set it
 	return m, present, absent
 }
 
@@ -78,4 +83,40 @@ func TestAWholeConditionAppliesTheFloorOfTheRecordsPartition(t *testing.T) {
 	m.requireVerdict(machine.KeyConflict, write)
 	m.requireVerdict(machine.Accepted, trimFirstKey())
 	m.requireVerdict(machine.Accepted, write)
+}
+
+// K1
+func TestALookupIsOutdatedWhenNullValuesBecomeTombstones(t *testing.T) {
+	for _, isWhole := range []bool{false, true} {
+		m, present, _ := newGrown(t)
+		setKeys := func(mode record.KeyMode) {
+			change := entry.TopicChange{Op: entry.Update, Name: "k", Config: record.TopicConfig{Keys: mode}, Fields: record.SetsKeys}
+			m.requireVerdict(machine.Accepted, entry.ChangeTopic(change))
+		}
+		nullsSince := func() uint64 {
+			k, _ := m.Topic("k")
+			return k.Keys.Nulls.Since
+		}
+		setKeys(record.KeysHistory)
+		null := writeTo(0, 'a', nil)
+		rec, err := proto.Marshal(&logv1.Record{Key: []byte{'a'}, NullValue: true})
+		require.NoError(t, err)
+		null.Records = record.AppendToBatch(nil, rec)
+		m.requireVerdict(machine.Accepted, appendEntry(null))
+		present.Next, present.Offset, present.Position = 3, 2, 2
+		present.NullsSince = nullsSince()
+
+		setKeys(record.KeysNewest)
+		write := func(found record.KeyLookup) []byte {
+			return appendEntry(writeTo(0, 'a', &record.KeyCondition{Expect: record.ExpectPresent, IsWhole: isWhole, Found: found}))
+		}
+		m.requireVerdict(machine.LookupOutdated, write(present))
+		m.requireVerdict(machine.KeyConflict, write(record.KeyLookup{TopicID: present.TopicID, Next: present.Next}))
+
+		present.NullsSince = nullsSince() // as if the record had a value
+		feature, _, err := entry.ExtensionOf(write(present))
+		require.NoError(t, err)
+		require.Equal(t, entry.Format5, feature.Format())
+		m.requireVerdict(machine.Accepted, write(present))
+	}
 }

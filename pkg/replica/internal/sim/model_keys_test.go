@@ -131,13 +131,18 @@ func (m *simModel) judgeKey(p *record.Part) (machine.Verdict, record.Offset) {
 		isWritten = isWritten || slices.ContainsFunc(partition.byKey[key], func(at record.Offset) bool { return at >= begin })
 	}
 	switch end := holderOf(scope, key).endOf(key); {
-	case !isWritten && (p.If.Found.TopicID != scope[0].id || p.If.Found.Next != begins):
+	case !isWritten && (p.If.Found.TopicID != scope[0].id || p.If.Found.Next != begins), !isWritten && m.hasNewerTombstones(p.If.Found):
 		return machine.LookupOutdated, 0
 	case p.If.Expect == record.ExpectAbsent && end > 0, p.If.Expect == record.ExpectPresent && end == 0,
 		p.If.Expect == record.ExpectOffset && end != p.If.Offset+1:
 		return machine.KeyConflict, end
 	}
 	return machine.Accepted, 0
+}
+
+// hasNewerTombstones reports whether null values have become tombstones since a lookup has found a record among them.
+func (m *simModel) hasNewerTombstones(found record.KeyLookup) bool {
+	return found.Exists && uint64(m.topics[found.HolderID()-1].nullsBy) != found.NullsSince
 }
 
 // scopeOf returns the partitions that a part's condition covers.
