@@ -228,7 +228,8 @@ func (o *oracle) missesTombstone(in simInput) bool {
 		return false
 	}
 	return slices.ContainsFunc(t.byKey[string(record.KeyField([]byte(in.text())))], func(at record.Offset) bool {
-		return !t.records[at].isTombstone && t.records[at].tombstone == in.offset && o.consumed.handled[simInput{in.simConsumer, at}]
+		// A record that nothing has deleted has the tombstone 0, and a new partition may begin with a tombstone.
+		return at < in.offset && !t.records[at].isTombstone && t.records[at].tombstone == in.offset && o.consumed.handled[simInput{in.simConsumer, at}]
 	})
 }
 
