@@ -70,7 +70,12 @@ func (c *cluster) packLog() {
 	erasure, err := topic.Erase(ctx, offset)
 	require.NoError(c.t, err)
 	require.NoError(c.t, c.log.WaitErased(ctx, erasure.ID))
-	require.Zero(c.t, testutil.Scrape(ctx, c.t, c.Nodes()[0].Agent().AdminAddr())["logd_packs_unpacked_bytes"])
+	testutil.Eventually(c.t, testTimeout, func() error { // the node renews this gauge only once a second
+		if left := testutil.Scrape(ctx, c.t, c.Nodes()[0].Agent().AdminAddr())["logd_packs_unpacked_bytes"]; left > 0 {
+			return fmt.Errorf("%.0f bytes are not packed", left)
+		}
+		return nil
+	})
 }
 
 // The client changes neither its order nor its offsets, so each partition always has a record to offer.
