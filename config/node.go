@@ -56,9 +56,10 @@ type Node struct {
 	Topics   Topics  `hcl:"topics,block"`
 	Declared []Topic `hcl:"topic,block" reload:"yes"`
 
-	Cursors    Cursors    `hcl:"cursors,block"`
-	Queues     Queues     `hcl:"queues,block"`
-	RequestIDs RequestIDs `hcl:"request_ids,block"`
+	Cursors      Cursors      `hcl:"cursors,block"`
+	Queues       Queues       `hcl:"queues,block"`
+	RequestIDs   RequestIDs   `hcl:"request_ids,block"`
+	Transactions Transactions `hcl:"transactions,block"`
 
 	Autopilot Autopilot `hcl:"autopilot,block"`
 
@@ -214,6 +215,7 @@ func DefaultNode() Node {
 		Cursors:      Cursors{Max: defaults.MaxCursors},
 		Queues:       Queues{Max: defaults.MaxQueues, MaxJobs: defaults.MaxJobs},
 		RequestIDs:   RequestIDs{Max: defaults.MaxRequestIDs, Age: defaults.RequestIDAge},
+		Transactions: Transactions{MaxTimeout: defaults.MaxTransactionTimeout},
 		Bucket:       defaultBucket(),
 		Telemetry:    defaultTelemetry(),
 		DrainTimeout: 30 * time.Second,

@@ -42,6 +42,13 @@ type RequestIDs struct {
 	Age time.Duration `hcl:"age,optional" reload:"yes"`
 }
 
+// Transactions bounds Kafka's transactions. The leader's settings apply: use the same on all nodes.
+type Transactions struct {
+	// The longest transaction.timeout.ms that a producer may ask for. Readers wait that long behind a producer that has
+	// died. 0 refuses transactions.
+	MaxTimeout time.Duration `hcl:"max_timeout,optional" reload:"yes"`
+}
+
 func (v *validator) quotas(c *Node) {
 	// A program that builds a Node itself may leave these blocks zero, which selects the defaults.
 	isGiven := func(path string, isZero bool) bool {
@@ -60,6 +67,7 @@ func (v *validator) quotas(c *Node) {
 	if isGiven("request_ids.age", c.RequestIDs.Age == 0) {
 		checkRange(v, "request_ids.age", c.RequestIDs.Age, 2*time.Minute, 366*24*time.Hour)
 	}
+	checkRange(v, "transactions.max_timeout", c.Transactions.MaxTimeout, 0, 24*24*time.Hour) // Kafka has it in 31 bits of milliseconds
 	checkRange(v, "topics.max_per_principal", c.Topics.MaxPerPrincipal, 0, maxQuota)
 	checkRange(v, "cursors.max_per_principal", c.Cursors.MaxPerPrincipal, 0, maxQuota)
 	checkRange(v, "queues.max_per_principal", c.Queues.MaxPerPrincipal, 0, maxQuota)

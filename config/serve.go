@@ -30,9 +30,10 @@ type Serve struct {
 	Declared []Topic   `hcl:"topic,block" reload:"yes"`
 	Admin    NodeAdmin `hcl:"admin,block"`
 
-	Cursors    Cursors    `hcl:"cursors,block"`
-	Queues     Queues     `hcl:"queues,block"`
-	RequestIDs RequestIDs `hcl:"request_ids,block"`
+	Cursors      Cursors      `hcl:"cursors,block"`
+	Queues       Queues       `hcl:"queues,block"`
+	RequestIDs   RequestIDs   `hcl:"request_ids,block"`
+	Transactions Transactions `hcl:"transactions,block"`
 
 	Listener Listener `hcl:"listener,block"`
 	Kafka    Kafka    `hcl:"kafka,block"`
@@ -63,7 +64,7 @@ func defaultServe() Serve {
 	p := DefaultProxy()
 	return Serve{
 		BindAddr: "127.0.0.1", Ports: Ports{Admin: n.Ports.Admin}, Log: n.Log, Topics: n.Topics,
-		Cursors: n.Cursors, Queues: n.Queues, RequestIDs: n.RequestIDs, Bucket: n.Bucket,
+		Cursors: n.Cursors, Queues: n.Queues, RequestIDs: n.RequestIDs, Transactions: n.Transactions, Bucket: n.Bucket,
 		Listener: p.Listener, Kafka: p.Kafka, Produce: p.Produce, Session: p.Session, Limits: p.Limits,
 		DrainTimeout: p.DrainTimeout, Telemetry: n.Telemetry, LogLevel: n.LogLevel, LogFormat: n.LogFormat,
 	}
@@ -203,6 +204,7 @@ func (c *Serve) Node() Node {
 	n.Cursors = c.Cursors
 	n.Queues = c.Queues
 	n.RequestIDs = c.RequestIDs
+	n.Transactions = c.Transactions
 	n.Bucket = c.Bucket
 	n.DrainTimeout = c.DrainTimeout
 	n.Telemetry = c.Telemetry

@@ -315,6 +315,7 @@ type (
 		Pinned    uint64    `json:"pinned_jobs,omitempty"`
 		LastWrite time.Time `json:"last_write,omitzero"`
 		Indexing  bool      `json:"indexing,omitempty"`
+		Undecided uint64    `json:"undecided,omitempty"`
 		Cursors   uint32    `json:"cursors,omitempty"`
 		Queues    uint32    `json:"queues,omitempty"`
 		topicconfig.Properties
@@ -332,7 +333,8 @@ type (
 func newTopicJSON(t *logv1.Topic) *topicJSON {
 	s := &topicJSON{
 		Name: t.GetName(), ID: t.GetId(), Lowest: t.GetLowest(), Next: t.GetNext(), Pinned: t.GetPinnedJobs(), Indexing: t.GetIndexing(),
-		Bytes: t.GetBytes(), Stored: cmp.Or(t.GetStoredBytes(), t.GetBytes()), Held: t.GetHeldBytes(), Properties: topicconfig.New(apiconf.FromTopic(t)),
+		Undecided: t.GetUndecided(),
+		Bytes:     t.GetBytes(), Stored: cmp.Or(t.GetStoredBytes(), t.GetBytes()), Held: t.GetHeldBytes(), Properties: topicconfig.New(apiconf.FromTopic(t)),
 		Cursors: t.GetCursors(), Queues: t.GetQueues(),
 	}
 	if t.GetAppendOnly() {
@@ -388,6 +390,9 @@ func writeTopic(w io.Writer, format cli.Format, title string, t *logv1.Topic, pa
 	settings := s.Facts()
 	if s.AppendOnly {
 		settings = append(settings, cli.Fact{Name: "Append Only", Value: fmt.Sprint("from offset ", t.GetAppendOnlyFrom())})
+	}
+	if s.Undecided > 0 {
+		settings = append(settings, cli.Fact{Name: "Waiting", Value: fmt.Sprintf("%d offsets, behind an open transaction; see 'logd transaction list'", s.Undecided)})
 	}
 	if s.Indexing {
 		settings = append(settings, cli.Fact{Name: "Indexing", Value: "in progress; until it ends, reads by key are slow and conditions wait"})

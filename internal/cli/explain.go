@@ -50,6 +50,8 @@ func Explain(err error) error {
 		text = "the server's version cannot read or write by key: upgrade the nodes, then the proxies (" + message + ")"
 	case code == "Unimplemented" && strings.Contains(message, "log.v1.Groups"):
 		text = "the server's version has no Kafka groups: upgrade the nodes, then the proxies (" + message + ")"
+	case code == "Unimplemented" && strings.Contains(message, "log.v1.Transactions"):
+		text = "the server's version has no Kafka transactions: upgrade the nodes, then the proxies (" + message + ")"
 	case code == "DeadlineExceeded":
 		text = "no response in time: " + message
 	case code == "Unauthenticated" && strings.Contains(message, "plaintext"):

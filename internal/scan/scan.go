@@ -138,7 +138,18 @@ func locate(ctx context.Context, src Source, at syntax.Start) (Span, uint64, err
 	if !at.Time.IsZero() && got.AtTime == nil {
 		return Span{}, 0, errors.New("the server cannot look up offsets by time")
 	}
-	return Span{got.GetTopicId(), got.GetLowest(), got.GetNext(), nil}, at.Resolve(got.GetLowest(), got.GetNext(), got.GetAtTime()), nil
+	end := ReadableEnd(got)
+	// A start by time may lie behind an open record. It stays there, or the reader would get older records than it asked for.
+	return Span{got.GetTopicId(), got.GetLowest(), end, nil}, at.Resolve(got.GetLowest(), end, got.GetAtTime()), nil
+}
+
+// ReadableEnd returns the offset up to which a reader gets records without waiting: the first open record of a transaction, or
+// else the topic's next offset.
+func ReadableEnd(offsets *logv1.TopicOffsetsResponse) uint64 {
+	if offsets != nil && offsets.Stable != nil {
+		return offsets.GetStable()
+	}
+	return offsets.GetNext()
 }
 
 // askLeader returns the topic's current offsets. They are in the error for a read beyond every topic's end.

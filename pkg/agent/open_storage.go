@@ -74,6 +74,7 @@ func (a *Agent) openReplica() (err error) {
 	}
 	a.closers.push(a.replica)
 	a.replica.Consumers().AllowImplicitQueues(a.cfg.Queues.IsImplicit())
+	a.replica.SetMaxTransactionTimeout(a.cfg.Transactions.MaxTimeout)
 	a.policy.Replica = a.replica
 	a.roster.Replica = a.replica
 	source.Replica = a.replica

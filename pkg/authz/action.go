@@ -11,7 +11,7 @@ type Action uint8
 
 // The actions, as a policy names them.
 const (
-	Produce     Action = iota // append records
+	Produce     Action = iota // append records; includes Transaction
 	Consume                   // includes Group and the actions from Read to ManageConsumers, which are called its parts
 	Admin                     // operate the cluster; on a topic: create, set and delete it
 	Join                      // join the cluster as a node
@@ -27,15 +27,20 @@ const (
 	Manage        // through a proxy: create, configure and delete topics, and back them up
 
 	Group // a part of Consume: use the Kafka group of that name. It is no permission on a topic
+
+	Transaction // a part of Produce: use the Kafka transactional id of that name. It is no permission on a topic either
 )
 
 // consumeParts are the actions on a topic that come with Consume.
 var consumeParts = []Action{Read, Commit, Receive, Ack, ManageConsumers}
 
-// parent returns Consume if the action is a part of Consume. It returns any other action unchanged.
+// parent returns Consume or Produce for their parts. It returns any other action unchanged.
 func (a Action) parent() Action {
 	if Read <= a && a <= ManageConsumers || a == Group {
 		return Consume
+	}
+	if a == Transaction {
+		return Produce
 	}
 	return a
 }
@@ -43,7 +48,7 @@ func (a Action) parent() Action {
 var actionNames = [...]string{
 	Produce: "produce", Consume: "consume", Admin: "admin", Join: "join", Impersonate: "impersonate",
 	Read: "consume.read", Commit: "consume.commit", Receive: "consume.receive", Ack: "consume.ack", ManageConsumers: "consume.manage",
-	ImpersonateAs: "impersonate.as", Manage: "manage", Group: "consume.group",
+	ImpersonateAs: "impersonate.as", Manage: "manage", Group: "consume.group", Transaction: "produce.transaction",
 }
 
 func (a Action) String() string {

@@ -110,12 +110,20 @@ func (a *Authorizer) CheckGroup(g Grant, group string) (Grant, error) {
 // CanUseGroup is Can for the id of a Kafka group.
 func (g Grant) CanUseGroup(group string) bool { return g.Can(groupObject(group), Group) }
 
-// groupObject returns the name of a group in rules. Only a rule for all groups covers the empty id.
+// CheckTransaction is CheckGroup for a Kafka transactional id.
+func (a *Authorizer) CheckTransaction(g Grant, id string) (Grant, error) {
+	return a.CheckTopic(g, groupObject(id), Transaction)
+}
+
+// CanUseTransaction is Can for a Kafka transactional id.
+func (g Grant) CanUseTransaction(id string) bool { return g.Can(groupObject(id), Transaction) }
+
+// groupObject returns the name of a group or a transactional id in rules. Only a rule for all groups covers the empty id.
 func groupObject(group string) string { return cmp.Or(record.GroupCursor(group), everything) }
 
 // objectOf returns the name that rules must match. In the name of a group, a colon begins an escape instead of a partition.
 func objectOf(name string, actions []Action) string {
-	if slices.Equal(actions, usesGroups) {
+	if slices.Equal(actions, usesGroups) || slices.Equal(actions, usesTransactions) {
 		return name
 	}
 	return record.BaseTopic(name)

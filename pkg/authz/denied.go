@@ -56,6 +56,8 @@ func (e *DeniedError) Error() string {
 	what := e.Action.String()
 	switch {
 	case e.Topic == "", e.Action == Impersonate:
+	case e.Action == Transaction:
+		what += fmt.Sprintf(" on transactional id %.300q", e.Topic)
 	case e.Action == Group:
 		what += fmt.Sprintf(" on group %.300q", e.Topic)
 	default:

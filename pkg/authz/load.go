@@ -284,8 +284,9 @@ func checkObject(object, action string) error {
 	isGroup := record.CheckCursor(name) == nil
 	switch {
 	case isGroup && (action == Group.String() || action == Consume.String()):
-	case action == Group.String():
-		return fmt.Errorf("object %q: write a group's name, a prefix followed by *, or * alone; "+
+	case isGroup && action == Transaction.String():
+	case action == Group.String(), action == Transaction.String():
+		return fmt.Errorf("object %q: write a group's name or a transactional id, a prefix followed by *, or * alone; "+
 			"a byte other than A-Z a-z 0-9 . _ - is a colon and two hex digits, as in %s", object, record.GroupCursor(name))
 	case record.CheckTopic(name) != nil:
 		return fmt.Errorf("object %q: write a topic's name, a prefix followed by *, or * alone", object)

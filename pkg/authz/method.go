@@ -41,6 +41,8 @@ var (
 	acks             = []Action{Ack}
 	managesConsumers = []Action{ManageConsumers}
 	usesGroups       = []Action{Group}
+	usesTransactions = []Action{Transaction}
+	anyOrTransaction = slices.Concat(anyAction, usesTransactions)
 	anyOrGroup       = slices.Concat(anyAction, usesGroups)
 	anyAction        = slices.Concat(consumeParts, []Action{Produce, Admin, Manage}) // a refusal names the first
 	creates          = []Action{Produce, Admin, Manage}
@@ -111,6 +113,9 @@ var rules = map[string]rule{
 	"/log.v1.Groups/Describe": {userRoles, usesGroups, true, anyTopic},
 	"/log.v1.Groups/Reset":    {userRoles, managesConsumers, true, anyTopic},
 
+	"/log.v1.Transactions/List":  {userRoles, anyOrTransaction, true, anyTopic},
+	"/log.v1.Transactions/Abort": {userRoles, anyOrTransaction, true, anyTopic},
+
 	"/node.v1.Node/Append":             {internalRoles, produces, true, anyTopic},
 	"/node.v1.Node/AppendKeys":         {internalRoles, produces, true, anyTopic},
 	"/node.v1.Node/AppendKafka":        {internalRoles, produces, true, anyTopic},
@@ -150,21 +155,23 @@ var rules = map[string]rule{
 	"/node.v1.Node/UseKey":             {adminRoles, operates, false, everything},
 	"/node.v1.Node/RemoveKey":          {adminRoles, operates, false, everything},
 
-	"/node.v1.Kafka/FetchPartitions":   {managerRoles, reads, true, anyTopic},
-	"/node.v1.Kafka/ListOffsets":       {managerRoles, reads, true, anyTopic},
-	"/node.v1.Kafka/DescribeTopics":    {managerRoles, anyOrGroup, true, anyTopic},
-	"/node.v1.Kafka/ChangeTopics":      {managerRoles, anyOrGroup, true, anyTopic},
-	"/node.v1.Kafka/JoinGroup":         {managerRoles, usesGroups, true, anyTopic},
-	"/node.v1.Kafka/SyncGroup":         {managerRoles, usesGroups, true, anyTopic},
-	"/node.v1.Kafka/Heartbeat":         {managerRoles, usesGroups, true, anyTopic},
-	"/node.v1.Kafka/ConsumerHeartbeat": {managerRoles, usesGroups, true, anyTopic},
-	"/node.v1.Kafka/LeaveGroup":        {managerRoles, usesGroups, true, anyTopic},
-	"/node.v1.Kafka/DescribeGroups":    {managerRoles, usesGroups, true, anyTopic},
-	"/node.v1.Kafka/ListGroups":        {managerRoles, usesGroups, true, anyTopic},
-	"/node.v1.Kafka/CommitOffsets":     {managerRoles, usesGroups, true, anyTopic},
-	"/node.v1.Kafka/FetchOffsets":      {managerRoles, usesGroups, true, anyTopic},
-	"/node.v1.Kafka/DeleteOffsets":     {managerRoles, usesGroups, true, anyTopic},
-	"/node.v1.Kafka/DeleteGroups":      {managerRoles, usesGroups, true, anyTopic},
+	"/node.v1.Kafka/FetchPartitions":      {managerRoles, reads, true, anyTopic},
+	"/node.v1.Kafka/ListOffsets":          {managerRoles, reads, true, anyTopic},
+	"/node.v1.Kafka/DescribeTopics":       {managerRoles, anyOrGroup, true, anyTopic},
+	"/node.v1.Kafka/ChangeTopics":         {managerRoles, anyOrGroup, true, anyTopic},
+	"/node.v1.Kafka/JoinGroup":            {managerRoles, usesGroups, true, anyTopic},
+	"/node.v1.Kafka/SyncGroup":            {managerRoles, usesGroups, true, anyTopic},
+	"/node.v1.Kafka/Heartbeat":            {managerRoles, usesGroups, true, anyTopic},
+	"/node.v1.Kafka/ConsumerHeartbeat":    {managerRoles, usesGroups, true, anyTopic},
+	"/node.v1.Kafka/LeaveGroup":           {managerRoles, usesGroups, true, anyTopic},
+	"/node.v1.Kafka/DescribeGroups":       {managerRoles, usesGroups, true, anyTopic},
+	"/node.v1.Kafka/ListGroups":           {managerRoles, usesGroups, true, anyTopic},
+	"/node.v1.Kafka/CommitOffsets":        {managerRoles, usesGroups, true, anyTopic},
+	"/node.v1.Kafka/FetchOffsets":         {managerRoles, usesGroups, true, anyTopic},
+	"/node.v1.Kafka/DeleteOffsets":        {managerRoles, usesGroups, true, anyTopic},
+	"/node.v1.Kafka/DeleteGroups":         {managerRoles, usesGroups, true, anyTopic},
+	"/node.v1.Kafka/Transact":             {managerRoles, usesTransactions, true, anyTopic},
+	"/node.v1.Kafka/DescribeTransactions": {managerRoles, anyOrTransaction, true, anyTopic},
 
 	"/node.v1.Mirror/Describe":      {adminRoles, reads, false, anyTopic},
 	"/node.v1.Mirror/DescribePages": {adminRoles, reads, false, anyTopic},

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/logd-io/logd/internal/scan"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 
@@ -98,6 +99,13 @@ func (t *Topic) read(ctx context.Context, offset uint64, linearizable bool) (_ *
 func (t *Topic) Offsets(ctx context.Context) (Offsets, error) {
 	res, err := t.offsets(ctx, nil)
 	return Offsets{Lowest: res.GetLowest(), Next: res.GetNext()}, err
+}
+
+// StableOffsets is like [Topic.Offsets], but Next is the first record of an open Kafka transaction, if there is one. A reader gets
+// all records below it without waiting. One that begins there misses no record that is committed later.
+func (t *Topic) StableOffsets(ctx context.Context) (Offsets, error) {
+	res, err := t.offsets(ctx, nil)
+	return Offsets{Lowest: res.GetLowest(), Next: scan.ReadableEnd(res)}, err
 }
 
 // OffsetAt is [Client.OffsetAt] for the topic.

@@ -24,7 +24,7 @@ func newHealth() *health.Server {
 // effect once the proxy drains.
 func setHealth(h *health.Server, s healthv1.HealthCheckResponse_ServingStatus) {
 	for _, name := range []string{"", logv1.Log_ServiceDesc.ServiceName, logv1.Topics_ServiceDesc.ServiceName, logv1.Jobs_ServiceDesc.ServiceName,
-		logv1.Keys_ServiceDesc.ServiceName, logv1.Groups_ServiceDesc.ServiceName, record.HealthLeader} {
+		logv1.Keys_ServiceDesc.ServiceName, logv1.Groups_ServiceDesc.ServiceName, logv1.Transactions_ServiceDesc.ServiceName, record.HealthLeader} {
 		h.SetServingStatus(name, s)
 	}
 }

@@ -43,7 +43,8 @@ type metrics struct {
 // label method, so that alerts cover topics too.
 func knownServices() []grpc.ServiceDesc {
 	return []grpc.ServiceDesc{
-		logv1.Log_ServiceDesc, logv1.Topics_ServiceDesc, logv1.Jobs_ServiceDesc, logv1.Keys_ServiceDesc, logv1.Groups_ServiceDesc, healthv1.Health_ServiceDesc,
+		logv1.Log_ServiceDesc, logv1.Topics_ServiceDesc, logv1.Jobs_ServiceDesc, logv1.Keys_ServiceDesc, logv1.Groups_ServiceDesc, logv1.Transactions_ServiceDesc,
+		healthv1.Health_ServiceDesc,
 		reflectionv1.ServerReflection_ServiceDesc, reflectionv1alpha.ServerReflection_ServiceDesc,
 	}
 }

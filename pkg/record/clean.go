@@ -7,6 +7,9 @@ type CleanState struct {
 	HasKeys bool   // the node allows holes and tombstones in the topic. Without it, a proxy treats a hole as malformed
 	Clean   Offset // from before the read: the tombstones below it had taken effect
 	Horizon Offset // from after the read: the tombstones from it on still existed
+	// DecidedAt is the position after the outcome of the partition's last transaction. A reader's session must reach it, or a
+	// slower node could hide the rest of a transaction that the reader has seen a part of (T5).
+	DecidedAt Position
 }
 
 // CleanOffset is the lowest clean offset of a reader's reads (K2). The zero value has read nothing.
@@ -74,7 +77,9 @@ func (s CleanState) AddToFetch(pieces [][]byte) [][]byte {
 	if !s.HasKeys {
 		return pieces
 	}
-	return append(pieces, appendOffsetField(appendOffsetField(nil, fetchClean, s.Clean), fetchHorizon, s.Horizon))
+	fields := appendOffsetField(nil, fetchClean, s.Clean)
+	fields = appendOffsetField(fields, fetchHorizon, s.Horizon)
+	return append(pieces, appendNumber(fields, fetchDecidedAt, uint64(s.DecidedAt)))
 }
 
 // CleanStateOf returns what AddToFetch has added to a response.
@@ -84,5 +89,6 @@ func CleanStateOf(resp []byte) CleanState {
 		return CleanState{}
 	}
 	horizon, _ := lastVarint(resp, fetchHorizon)
-	return CleanState{true, Offset(clean), Offset(horizon)}
+	decidedAt, _ := lastVarint(resp, fetchDecidedAt)
+	return CleanState{true, Offset(clean), Offset(horizon), Position(decidedAt)}
 }

@@ -9,13 +9,14 @@ import (
 
 // Field numbers of node.v1.FetchResponse and Batch.
 const (
-	fetchBatches = 1
-	fetchNext    = 2 // named "visible" in the .proto file
-	fetchLowest  = 3
-	fetchCluster = 4
-	fetchTopicID = 5
-	fetchClean   = 6
-	fetchHorizon = 7
+	fetchBatches   = 1
+	fetchNext      = 2 // named "visible" in the .proto file
+	fetchLowest    = 3
+	fetchCluster   = 4
+	fetchTopicID   = 5
+	fetchClean     = 6
+	fetchHorizon   = 7
+	fetchDecidedAt = 11
 
 	batchFirst     = 1
 	batchCount     = 2

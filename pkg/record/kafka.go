@@ -40,6 +40,11 @@ type KafkaBatch struct {
 	AppendTime int64
 	// Principal is the hash of the client's name. The leader sets it.
 	Principal uint64
+
+	// TransactionalID is set if the batch belongs to a transaction. Only the leader needs it, so entries lack it.
+	TransactionalID string
+	// Opened is the Transaction.Opened of such a batch, and otherwise 0. The leader sets it.
+	Opened uint64
 }
 
 // IsIdempotent reports whether the cluster checks the batch's sequence.
@@ -53,9 +58,13 @@ const (
 	kafkaHasPredecessor
 	kafkaSentBytes
 	kafkaIsCompressed
+	kafkaTransactionalID
 )
 
-var kafkaSchema = schema{protowire.VarintType, protowire.VarintType, protowire.VarintType, protowire.VarintType, protowire.VarintType, protowire.VarintType}
+var kafkaSchema = schema{
+	protowire.VarintType, protowire.VarintType, protowire.VarintType, protowire.VarintType, protowire.VarintType, protowire.VarintType,
+	protowire.BytesType,
+}
 
 // append appends a node.v1.KafkaBatch with its length.
 func (k *KafkaBatch) append(b []byte) []byte {
@@ -65,6 +74,9 @@ func (k *KafkaBatch) append(b []byte) []byte {
 	msg = appendNumber(msg, kafkaHasPredecessor, protowire.EncodeBool(k.HasPredecessor))
 	msg = appendNumber(msg, kafkaSentBytes, uint64(k.SentBytes))
 	msg = appendNumber(msg, kafkaIsCompressed, protowire.EncodeBool(k.IsCompressed))
+	if k.TransactionalID != "" {
+		msg = protowire.AppendString(protowire.AppendTag(msg, kafkaTransactionalID, protowire.BytesType), k.TransactionalID)
+	}
 	return protowire.AppendBytes(b, msg)
 }
 
@@ -73,7 +85,7 @@ func (p *Part) mergeKafka(msg []byte) error {
 	if p.Kafka == nil {
 		p.Kafka = new(KafkaBatch)
 	}
-	return kafkaSchema.each(msg, func(num protowire.Number, _ []byte, n uint64) error {
+	return kafkaSchema.each(msg, func(num protowire.Number, data []byte, n uint64) error {
 		switch num {
 		case kafkaProducerID:
 			p.Kafka.ProducerID = int64(n)
@@ -87,6 +99,8 @@ func (p *Part) mergeKafka(msg []byte) error {
 			p.Kafka.SentBytes = uint32(n)
 		case kafkaIsCompressed:
 			p.Kafka.IsCompressed = n != 0
+		case kafkaTransactionalID:
+			p.Kafka.TransactionalID = string(data)
 		}
 		return nil
 	})

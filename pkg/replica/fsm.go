@@ -132,6 +132,8 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	// This comes before any record is readable. The log could otherwise cut a record that a client has seen.
 	f.log.SetCommitted(f.m.Applied)
 	update.Accepted = f.result.Accepted
+	update.IDs = append(update.IDs, f.result.TouchedTopics...)
+	f.result.TouchedTopics = f.result.TouchedTopics[:0]
 	// The catalog comes before the log. A reader would otherwise find records of which no topic knows.
 	f.topics.Stage(f.m, update)
 	if len(f.result.Accepted) > 0 {

@@ -65,7 +65,7 @@ func (e *engine) gateBatch(b *Batch) error {
 	if !e.isMigrated() {
 		return ErrDraining // the old rules would apply the batch; see awaitMigration
 	}
-	if feature, topic := (&entry.Batch{Marks: b.Marks, Offsets: b.Offsets}).Extension(); e.lacks(feature) {
+	if feature, topic := (&entry.Batch{Marks: b.Marks, Offsets: b.Offsets, Call: b.Call}).Extension(); e.lacks(feature) {
 		return &UpgradeError{feature, topic}
 	}
 	for at, group := range record.Groups(b.Parts) {

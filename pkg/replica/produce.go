@@ -29,6 +29,7 @@ func (r *Replica) newSubmitter() *admit.Submitter {
 		Stamp:         func() int64 { return r.clock.Read().Stamp.UnixNano() },
 		GrowthError:   func(topic string, perRecord int) error { return &GrowthError{Topic: topic, PerRecord: perRecord} },
 		LeftOutError:  func(cursor record.Consumer, why string) error { return &LeftOutError{Cursor: cursor, Why: why} },
+		Transaction:   r.transactionOf,
 		Catalog:       r.topics, Consumers: r.consumers, Reserve: r.reserve, Logger: r.logger, Registerer: r.cfg.Registerer,
 	})
 }

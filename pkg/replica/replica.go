@@ -124,6 +124,7 @@ func Open(cfg Config) (_ *Replica, err error) {
 	r.submitter = r.newSubmitter()
 	r.groups = coordinator.New(dispatchRaft{r}.Refusal, r.logger.With("node", cfg.ID), cfg.Registerer)
 	r.SetTopicLimits(cfg.TopicLimits)
+	r.SetMaxTransactionTimeout(defaults.MaxTransactionTimeout)
 	r.votes = election.New(election.Open(cfg.FS, cfg.Dir, cfg.ID, r.logger), r.newestEntry, r.logger)
 	if r.store.HasState() { // a node without state has nothing to forget
 		r.votes.Suspend(r.store.Term())

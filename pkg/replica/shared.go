@@ -16,6 +16,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/internal/handover"
 	"github.com/logd-io/logd/pkg/replica/internal/lead"
 	"github.com/logd-io/logd/pkg/replica/internal/probe"
+	"github.com/logd-io/logd/pkg/replica/internal/upkeep"
 	"github.com/logd-io/logd/pkg/replica/packer"
 	"github.com/logd-io/logd/pkg/replica/repair"
 	"github.com/logd-io/logd/pkg/replica/reserve"
@@ -25,12 +26,13 @@ import (
 // shared has the parts of a replica that outlive a run of Raft. The Replica and its engine both use them. Some parts call
 // back into the Replica and find its current engine, so stopEngine waits for an engine's loops before the next one starts.
 type shared struct {
-	cfg         Config
-	logger      hclog.Logger
-	metrics     *metrics
-	packMetrics *packer.Metrics
-	probe       *probe.Probe           // set only by tests
-	uuid        atomic.Pointer[string] // a copy of Replica.cluster, for callers that must not wait for its lock
+	cfg                Config
+	logger             hclog.Logger
+	metrics            *metrics
+	packMetrics        *packer.Metrics
+	transactionMetrics *upkeep.TransactionMetrics
+	probe              *probe.Probe           // set only by tests
+	uuid               atomic.Pointer[string] // a copy of Replica.cluster, for callers that must not wait for its lock
 
 	store   *raftstore.Store
 	topics  *catalog.Catalog
@@ -45,6 +47,8 @@ type shared struct {
 	settings  *lead.SettingsLock
 	limits    atomic.Pointer[TopicLimits]
 	confMu    chan struct{} // capacity 1: holds a token while locked; see lockConfiguration
+
+	maxTransactionTimeout atomic.Int64 // a time.Duration
 
 	goal           goal // what a follower needs to be ready
 	candidacy      candidacy
@@ -67,7 +71,7 @@ type shared struct {
 
 func newShared(cfg Config) *shared {
 	return &shared{
-		cfg: cfg, logger: cfg.Logger, metrics: newMetrics(cfg.Registerer),
+		cfg: cfg, logger: cfg.Logger, metrics: newMetrics(cfg.Registerer), transactionMetrics: upkeep.NewTransactionMetrics(cfg.Registerer),
 		settings: lead.NewSettingsLock(), confMu: make(chan struct{}, 1),
 		installs: make(chan *raftstore.Sink), stopped: make(chan struct{}, 1),
 		fatal: make(chan struct{}), hung: make(chan struct{}), viewChanged: make(chan struct{}),

@@ -128,6 +128,8 @@ func (r *Replica) trimOnce(ctx context.Context, name string, id uint64, before r
 		return batcher.Refusal(name, machine.AppendOnly)
 	case before > t.Next:
 		return r.topics.OutOfRange(t, before)
+	case before > t.ReadEnd():
+		return batcher.Refusal(name, machine.HasOpenRecords)
 	}
 	floor := t.PositionAfter
 	if before < t.Next {

@@ -26,6 +26,7 @@ import (
 	"github.com/logd-io/logd/pkg/server/internal/progress"
 	"github.com/logd-io/logd/pkg/server/internal/read"
 	"github.com/logd-io/logd/pkg/server/internal/topics"
+	"github.com/logd-io/logd/pkg/server/internal/transactions"
 	"github.com/logd-io/logd/pkg/telemetry"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
@@ -72,6 +73,7 @@ type Replica interface {
 	progress.Replica
 	read.Replica
 	topics.Replica
+	transactions.Replica
 }
 
 // The types of the services that a Config refers to.

@@ -25,6 +25,7 @@ import (
 	"github.com/logd-io/logd/pkg/server/internal/progress"
 	"github.com/logd-io/logd/pkg/server/internal/read"
 	"github.com/logd-io/logd/pkg/server/internal/topics"
+	"github.com/logd-io/logd/pkg/server/internal/transactions"
 )
 
 // routes creates the services, and returns the handler of each RPC.
@@ -59,6 +60,7 @@ func routes(cfg *Config, streams *call.Supervisor, tracker *progress.Tracker, er
 	committing := &commits.Service{
 		Replica: rep, Catalog: catalog, Progress: tracker, Errors: errs,
 	}
+	transacting := &transactions.Service{Replica: rep, Catalog: catalog, Progress: tracker, Commits: committing, Clock: now}
 	viewing := &groupview.Service{Catalog: catalog, Progress: tracker, Clock: now}
 	resetting := &commits.Resets{Service: committing, FindGroup: viewing.FindName, ListOffsets: fetching.ListOffsets}
 	state := &cluster.Status{
@@ -133,6 +135,9 @@ func routes(cfg *Config, streams *call.Supervisor, tracker *progress.Tracker, er
 		logv1.Groups_Describe_FullMethodName: unary(viewing.Describe),
 		logv1.Groups_Reset_FullMethodName:    unary(resetting.Reset),
 
+		logv1.Transactions_List_FullMethodName:  unary(transacting.List),
+		logv1.Transactions_Abort_FullMethodName: unary(transacting.Abort),
+
 		nodev1.Node_Append_FullMethodName:             rawStream(writes.Append),
 		nodev1.Node_AppendKeys_FullMethodName:         rawStream(writes.Append),
 		nodev1.Node_AppendKafka_FullMethodName:        rawStream(writes.AppendKafka),
@@ -172,21 +177,23 @@ func routes(cfg *Config, streams *call.Supervisor, tracker *progress.Tracker, er
 		nodev1.Node_RemoveKey_FullMethodName:          unary(keys.RemoveKey),
 		nodev1.Node_Tunnel_FullMethodName:             serverStream(tunnels.Tunnel),
 
-		nodev1.Kafka_FetchPartitions_FullMethodName:   raw(fetching.FetchPartitions),
-		nodev1.Kafka_ListOffsets_FullMethodName:       confirmedRead(cfg, fetching.ListOffsets),
-		nodev1.Kafka_DescribeTopics_FullMethodName:    confirmedRead(cfg, kafkaTopics.DescribeTopics),
-		nodev1.Kafka_ChangeTopics_FullMethodName:      unary(kafkaTopics.ChangeTopics),
-		nodev1.Kafka_JoinGroup_FullMethodName:         longPoll(unary(grouping.JoinGroup)),
-		nodev1.Kafka_SyncGroup_FullMethodName:         longPoll(unary(grouping.SyncGroup)),
-		nodev1.Kafka_Heartbeat_FullMethodName:         unary(grouping.Heartbeat),
-		nodev1.Kafka_ConsumerHeartbeat_FullMethodName: unary(grouping.ConsumerHeartbeat),
-		nodev1.Kafka_LeaveGroup_FullMethodName:        unary(grouping.LeaveGroup),
-		nodev1.Kafka_DescribeGroups_FullMethodName:    confirmedRead(cfg, grouping.DescribeGroups),
-		nodev1.Kafka_ListGroups_FullMethodName:        confirmedRead(cfg, grouping.ListGroups),
-		nodev1.Kafka_CommitOffsets_FullMethodName:     unary(committing.CommitOffsets),
-		nodev1.Kafka_FetchOffsets_FullMethodName:      confirmedRead(cfg, committing.FetchOffsets),
-		nodev1.Kafka_DeleteOffsets_FullMethodName:     unary(committing.DeleteOffsets),
-		nodev1.Kafka_DeleteGroups_FullMethodName:      unary(committing.DeleteGroups),
+		nodev1.Kafka_FetchPartitions_FullMethodName:      raw(fetching.FetchPartitions),
+		nodev1.Kafka_ListOffsets_FullMethodName:          confirmedRead(cfg, fetching.ListOffsets),
+		nodev1.Kafka_DescribeTopics_FullMethodName:       confirmedRead(cfg, kafkaTopics.DescribeTopics),
+		nodev1.Kafka_ChangeTopics_FullMethodName:         unary(kafkaTopics.ChangeTopics),
+		nodev1.Kafka_JoinGroup_FullMethodName:            longPoll(unary(grouping.JoinGroup)),
+		nodev1.Kafka_SyncGroup_FullMethodName:            longPoll(unary(grouping.SyncGroup)),
+		nodev1.Kafka_Heartbeat_FullMethodName:            unary(grouping.Heartbeat),
+		nodev1.Kafka_ConsumerHeartbeat_FullMethodName:    unary(grouping.ConsumerHeartbeat),
+		nodev1.Kafka_LeaveGroup_FullMethodName:           unary(grouping.LeaveGroup),
+		nodev1.Kafka_DescribeGroups_FullMethodName:       confirmedRead(cfg, grouping.DescribeGroups),
+		nodev1.Kafka_ListGroups_FullMethodName:           confirmedRead(cfg, grouping.ListGroups),
+		nodev1.Kafka_CommitOffsets_FullMethodName:        unary(committing.CommitOffsets),
+		nodev1.Kafka_FetchOffsets_FullMethodName:         confirmedRead(cfg, committing.FetchOffsets),
+		nodev1.Kafka_DeleteOffsets_FullMethodName:        unary(committing.DeleteOffsets),
+		nodev1.Kafka_DeleteGroups_FullMethodName:         unary(committing.DeleteGroups),
+		nodev1.Kafka_Transact_FullMethodName:             unary(transacting.Transact),
+		nodev1.Kafka_DescribeTransactions_FullMethodName: unary(transacting.DescribeTransactions),
 
 		nodev1.Mirror_Read_FullMethodName:          unpaged(mirrors.Read),
 		nodev1.Mirror_ReadPages_FullMethodName:     paged(mirrors.Read),

@@ -101,6 +101,7 @@ func New(cfg Config) (*Server, error) {
 // register returns the table of all methods, inside their interceptors.
 func (s *Server) register(cfg *Config) (*services.Table, error) {
 	own := []grpc.ServiceDesc{logv1.Log_ServiceDesc, logv1.Topics_ServiceDesc, logv1.Jobs_ServiceDesc, logv1.Keys_ServiceDesc, logv1.Groups_ServiceDesc,
+		logv1.Transactions_ServiceDesc,
 		nodev1.Node_ServiceDesc, nodev1.Mirror_ServiceDesc, nodev1.Kafka_ServiceDesc}
 	g := &gate{
 		guard: call.NewGuard(cfg.Authz, cfg.Replica.Topics(), cfg.Logger.Named("audit"), cfg.Registerer), rates: s.rates, streams: s.streams,
@@ -171,7 +172,8 @@ func (s *Server) followReadiness(done <-chan struct{}) {
 
 func (s *Server) setHealth(state healthv1.HealthCheckResponse_ServingStatus) {
 	for _, name := range []string{"", logv1.Log_ServiceDesc.ServiceName, logv1.Topics_ServiceDesc.ServiceName, logv1.Jobs_ServiceDesc.ServiceName,
-		logv1.Keys_ServiceDesc.ServiceName, logv1.Groups_ServiceDesc.ServiceName, nodev1.Node_ServiceDesc.ServiceName} {
+		logv1.Keys_ServiceDesc.ServiceName, logv1.Groups_ServiceDesc.ServiceName, logv1.Transactions_ServiceDesc.ServiceName,
+		nodev1.Node_ServiceDesc.ServiceName} {
 		s.health.SetServingStatus(name, state)
 	}
 }

@@ -98,7 +98,7 @@ func (p *cursorPrinter) findStopOffset(ctx context.Context) (hasWork bool, err e
 			return err
 		}
 		described, err := topic.Describe(ctx)
-		p.stopOffset = described.GetNext()
+		p.stopOffset = described.GetNext() - described.GetUndecided()
 		return err
 	})
 	return hasWork, err

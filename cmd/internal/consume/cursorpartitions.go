@@ -69,7 +69,7 @@ func (p *cursorPrinter) drainPartitions(ctx context.Context, leader *client.Clie
 				return err
 			}
 		}
-		p.stopOffset = described.GetNext()
+		p.stopOffset = described.GetNext() - described.GetUndecided()
 		p.cursor = topic.WithTimes().Cursor(c.GetName())
 		_, partition, _ := record.SplitPartition(c.GetTopic())
 		if err := p.streamOne(ctx, new(uint32(partition))); err != nil || p.isFinished(ctx) {

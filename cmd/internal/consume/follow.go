@@ -52,7 +52,7 @@ func beginTail(ctx context.Context, topic *client.Topic, start syntax.Start) (*t
 	if err != nil {
 		return nil, err
 	}
-	log, err := topic.Offsets(ctx)
+	log, err := topic.StableOffsets(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -124,7 +124,7 @@ func listPartitionKeys(ctx context.Context, topic *client.Topic, prefix []byte, 
 	if err != nil {
 		return nil, err
 	}
-	offsets, err := topic.Offsets(ctx)
+	offsets, err := topic.StableOffsets(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -21,7 +21,7 @@ func ResolveAtLeader(ctx context.Context, topic *client.Topic, s syntax.Start) (
 	if err := cmp.Or(err, topiclist.CheckSingle(t)); err != nil {
 		return 0, err
 	}
-	return resolve(ctx, topic, s, client.Offsets{Lowest: t.GetLowest(), Next: t.GetNext()})
+	return resolve(ctx, topic, s, client.Offsets{Lowest: t.GetLowest(), Next: t.GetNext() - t.GetUndecided()})
 }
 
 // CreateQueue creates a queue, and fails if it exists. The topic's client must reach a proxy or the leader.

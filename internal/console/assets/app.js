@@ -16,6 +16,7 @@ import {recordView} from './record.js';
 import {historyView, recordsView} from './records.js';
 import {createView, settingsView} from './settings.js';
 import {partitionsView, topicsView} from './topics.js';
+import {transactionsView} from './transactions.js';
 
 const patterns = {':topic': `(?<topic>${namePattern})`, ':name': `(?<name>${namePattern})`, ':offset': '(?<offset>\\d+)'};
 
@@ -35,6 +36,7 @@ const routes = [
   ['topics/:topic/queues/:name/jobs/:offset', jobView, 'Queues'],
   ['(topics/:topic/)?groups', groupsView, 'Groups'],
   ['groups/:name', groupView, 'Groups'],
+  ['(topics/:topic/)?transactions', transactionsView, 'Transactions'],
   ['topics/:topic/partitions', partitionsView, 'Topics'],
   ['nodes', nodesView, 'Nodes'],
   ['.*', () => [heading('Not found'), state('The console has no page at this address', link('See all topics', 'topics'))]],

@@ -8,6 +8,7 @@ import {live, poll, refreshMs, state} from './live.js';
 import {baseOf, isName, isSum, partitionName, partitionNames} from './names.js';
 import {badge, go, heading, href, link, pageSize, pager, table, tabs} from './parts.js';
 import {observe, rate} from './series.js';
+import {waitingNote} from './transactions.js';
 
 // recordsOf is an upper bound in a topic with keys, where compaction leaves holes.
 export const recordsOf = (topic) => topic.next_offset - topic.lowest_offset;
@@ -108,7 +109,8 @@ export function topicHeading({topic, path: viewPath, signal}, tab) {
       const t = await describeTopic(topic, signal);
       patch(bar, tabsOf(t));
       patch(choice, partitionSelect(t, viewPath));
-      patch(summary, keysOf(t), appendOnlyOf(t), compressionOf(t), [offsetsOf(t), size(t.bytes), `Retention: ${retentionOf(t)}`, `Rate: ${rateOf(t)}`].map((text) => h('span', text)));
+      patch(summary, keysOf(t), appendOnlyOf(t), compressionOf(t), [offsetsOf(t), size(t.bytes), `Retention: ${retentionOf(t)}`, `Rate: ${rateOf(t)}`].map((text) => h('span', text)),
+        waitingNote(t));
     } catch (error) {
       patch(summary); // the view below reports the error
       return error.status !== 403;

@@ -40,14 +40,16 @@ const (
 	Group
 	Metadata
 	Admin
+	Transaction
 )
 
 var retryCodes = [...]*kerr.Error{
-	Produce:  kerr.NotEnoughReplicas,
-	Read:     kerr.NotLeaderForPartition,
-	Group:    kerr.NotCoordinator,
-	Metadata: kerr.LeaderNotAvailable,
-	Admin:    kerr.RequestTimedOut,
+	Produce:     kerr.NotEnoughReplicas,
+	Read:        kerr.NotLeaderForPartition,
+	Group:       kerr.NotCoordinator,
+	Metadata:    kerr.LeaderNotAvailable,
+	Admin:       kerr.RequestTimedOut,
+	Transaction: kerr.NotCoordinator,
 }
 
 var reasonCodes = map[apierr.Reason]*kerr.Error{
@@ -89,6 +91,8 @@ func (k Kind) CodeOf(err error) *kerr.Error {
 		return retryCodes[k]
 	case isDenied && k == Group:
 		return kerr.GroupAuthorizationFailed
+	case isDenied && k == Transaction:
+		return kerr.TransactionalIDAuthorizationFailed
 	case isDenied:
 		return kerr.TopicAuthorizationFailed
 	case info.Reason == apierr.ReasonInvalid:
@@ -120,12 +124,26 @@ const FieldFirstRecord = "first_record"
 // FieldTimestamp is the field that a refusal names if a record's timestamp is outside the bounds of its topic.
 const FieldTimestamp = "record_timestamp"
 
+// A refusal of a transactional batch names one of these fields. Only Kafka's clients get it, so it needs no reason of its own.
+const (
+	FieldTransactionalID  = "transactional_id" // the client may not use it
+	FieldProducerID       = "producer_id"      // no transactional id has it
+	FieldTransactionState = "transaction"      // no open transaction has the partition
+)
+
+var fieldCodes = map[string]*kerr.Error{
+	FieldFirstRecord:      kerr.RecordListTooLarge,
+	FieldTimestamp:        kerr.InvalidTimestamp,
+	FieldTransactionalID:  kerr.TransactionalIDAuthorizationFailed,
+	FieldProducerID:       kerr.InvalidProducerIDMapping,
+	FieldTransactionState: kerr.InvalidTxnState,
+}
+
 func (k Kind) invalid(info apierr.Info) *kerr.Error {
+	if code := fieldCodes[info.Metadata[apierr.KeyField]]; code != nil {
+		return code
+	}
 	switch {
-	case info.Metadata[apierr.KeyField] == FieldFirstRecord:
-		return kerr.RecordListTooLarge
-	case info.Metadata[apierr.KeyField] == FieldTimestamp:
-		return kerr.InvalidTimestamp
 	case info.Metadata[apierr.KeyTooLarge] != "", info.Metadata[apierr.KeyRecordGrowth] != "":
 		return kerr.MessageTooLarge
 	case info.Metadata[apierr.KeyField] == "topic":

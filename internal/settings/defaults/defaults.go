@@ -46,3 +46,6 @@ const (
 	RestorePointInterval = 5 * time.Minute
 	BucketDeleteDelay    = time.Hour
 )
+
+// MaxTransactionTimeout is the default of transactions.max_timeout. Flink asks for an hour.
+const MaxTransactionTimeout = time.Hour

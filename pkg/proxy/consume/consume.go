@@ -173,7 +173,7 @@ func (r *reader) readOneFrom(ctx context.Context, up route.Upstream, req *nodev1
 	offset := record.Offset(req.GetOffset())
 	state := record.CleanStateOf(m.Bytes())
 	rec, b, err := record.At(m.Bytes(), offset)
-	// Only compaction makes holes. In a topic without keys, a hole would hide missing records.
+	// Only compaction and aborts make holes. In any other topic, a hole would hide missing records.
 	if err == nil && b.IsHole() && !state.HasKeys {
 		err = record.ErrMalformedFetch
 	}
@@ -181,7 +181,7 @@ func (r *reader) readOneFrom(ctx context.Context, up route.Upstream, req *nodev1
 		r.svc.relay.Logger.Error("a node sent an invalid response to a fetch", "node", up.ID(), "offset", offset, "err", err)
 		return response{}, err
 	}
-	got := response{seenPosition: b.PositionOf(offset + 1), nodePosition: record.NextPosition(m.Bytes()), state: state}
+	got := response{seenPosition: max(b.PositionOf(offset+1), state.DecidedAt), nodePosition: record.NextPosition(m.Bytes()), state: state}
 	if b.IsHole() {
 		got.holeEnd = b.Next()
 	} else {

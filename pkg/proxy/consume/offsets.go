@@ -102,7 +102,7 @@ func (r *reader) offsets(ctx context.Context, position record.Position, unixNano
 	if err != nil {
 		return nil, 0, err
 	}
-	resp := &logv1.TopicOffsetsResponse{Lowest: got.GetLowest(), Next: got.GetNext(), AtTime: got.AtTime, TopicId: got.GetTopicId()}
+	resp := &logv1.TopicOffsetsResponse{Lowest: got.GetLowest(), Next: got.GetNext(), AtTime: got.AtTime, TopicId: got.GetTopicId(), Stable: got.Stable}
 	if got.Next == nil {
 		resp.Next = got.GetVisible() // a node omits Next if it equals Visible
 	}

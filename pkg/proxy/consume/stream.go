@@ -164,7 +164,7 @@ func (t *tail) run(ctx context.Context, cancel context.CancelCauseFunc, svc *Ser
 			c.release()
 			return apierr.TombstonesMissed{Topic: key.topic.String(), Offset: uint64(t.cursor)}
 		}
-		t.noteSource(c.servedBy, c.endPosition)
+		t.noteSource(c.servedBy, max(c.endPosition, c.state.DecidedAt))
 		switch {
 		case c.isHole() && t.withHoles:
 			t.cursor = c.next - 1 // its response takes the last step

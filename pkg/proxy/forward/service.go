@@ -17,6 +17,7 @@ func (f *Forwarder) Register(r grpc.ServiceRegistrar) {
 	r.RegisterService(f.jobsService(), f)
 	r.RegisterService(f.keysService(), f)
 	r.RegisterService(f.groupsService(), f)
+	r.RegisterService(f.transactionsService(), f)
 }
 
 func (f *Forwarder) logService() *grpc.ServiceDesc {
@@ -108,6 +109,16 @@ func (f *Forwarder) groupsService() *grpc.ServiceDesc {
 		unary(logv1.Groups_List_FullMethodName, f.Topics.ListGroups),
 		unary(logv1.Groups_Describe_FullMethodName, f.Topics.DescribeGroup),
 		unary(logv1.Groups_Reset_FullMethodName, f.Topics.ResetGroup),
+	}
+	return &desc
+}
+
+func (f *Forwarder) transactionsService() *grpc.ServiceDesc {
+	desc := logv1.Transactions_ServiceDesc
+	desc.HandlerType = (*any)(nil)
+	desc.Methods = []grpc.MethodDesc{
+		unary(logv1.Transactions_List_FullMethodName, f.Topics.ListTransactions),
+		unary(logv1.Transactions_Abort_FullMethodName, f.Topics.AbortTransaction),
 	}
 	return &desc
 }

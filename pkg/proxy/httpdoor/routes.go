@@ -41,16 +41,17 @@ func routes() []route {
 	const queueSettings = "lease max_attempts max_in_flight by_key paused backoff max_backoff max_blocked dead_age rate_limit rate_period cron cron_zone " +
 		"unique skip_overlap rate_burst"
 	var (
-		records  recordHandler
-		keys     keyHandler
-		topics   topicHandler
-		erasures erasureHandler
-		cursors  cursorHandler
-		queues   queueHandler
-		jobs     jobHandler
-		groups   groupHandler
-		book     bookHandler
-		info     infoHandler
+		records      recordHandler
+		keys         keyHandler
+		topics       topicHandler
+		erasures     erasureHandler
+		cursors      cursorHandler
+		queues       queueHandler
+		jobs         jobHandler
+		groups       groupHandler
+		transactions transactionHandler
+		book         bookHandler
+		info         infoHandler
 	)
 	return []route{
 		{"POST", topic + "/records", "expected_offset done split key_field time_field id_field due_field", "Append a record, or JSON lines", asAppend(records.append)},
@@ -103,6 +104,8 @@ func routes() []route {
 		{"GET", "/v1/groups", "topic contains after n", "List Kafka's groups", groups.list},
 		{"GET", groupPath, "after n", "Describe a Kafka group", groups.describe},
 		{"POST", groupPath + "/reset", "to topic dry_run", "Move a Kafka group's offsets", withBody(groups.reset)},
+		{"GET", "/v1/transactions", "topic", "List Kafka's open transactions", transactions.list},
+		{"POST", "/v1/transactions/abort", "transactional_id number", "Abort an open Kafka transaction", withBody(transactions.abort)},
 		{"GET", "/v1/health", "", "Tell whether this proxy can write and read", info.health},
 		{"POST", "/", "", "Append a record in base64", book.produce},
 		{"GET", "/", "", "Show the routes; with a body, read a record in base64", info.root},

@@ -44,6 +44,8 @@ type Batch struct {
 	Marks []record.Mark
 	// Offsets are the commit of a Kafka group. They count as marks, and Result.Marks has a verdict for each.
 	Offsets *entry.GroupCommit
+	// Call is a call about a transaction. It counts as marks too.
+	Call *entry.TransactionCall
 	// Creator identifies the principal, for the limits on the topics that the parts create. 0 is an administrator, who
 	// is exempt from the per-principal size limit and from the limit on creations per minute.
 	Creator uint64
@@ -94,9 +96,13 @@ func (b *Batch) stored() entry.Batch {
 	return entry.Batch{
 		Producer: b.Producer, PrincipalHash: b.PrincipalHash, Epoch: b.Epoch, FirstSeq: b.FirstSeq, Count: b.Count,
 		Timestamp: b.Timestamp, Parts: b.storedParts(), Creator: b.Creator, Legacy: b.Legacy, Marks: b.Marks, Offsets: b.Offsets,
+		Call:      b.Call,
 		Principal: b.principal, Digests: b.digests, Echoes: b.Echoes,
 	}
 }
+
+// HasOnlyMarks reports whether the batch has marks, a commit or a call in place of records.
+func (b *Batch) HasOnlyMarks() bool { return b.Marks != nil || b.Offsets != nil || b.Call != nil }
 
 // IsKafka reports whether the batch's groups come from Kafka's clients. A batch has no other groups beside such ones.
 func (b *Batch) IsKafka() bool { return len(b.Parts) > 0 && b.Parts[0].Kafka != nil }
@@ -117,10 +123,11 @@ type Commit struct {
 type Result struct {
 	FirstOffset record.Offset // of the first part
 	Count       uint32
-	Duplicate   bool              // the batch, or any of its parts, is a duplicate
-	Position    record.Position   // the batch is readable on a node that has reached this position
-	Parts       []PartResult      // one for each part
-	Marks       []machine.Verdict // the verdicts on the batch's marks, if it has any
+	Duplicate   bool                      // the batch, or any of its parts, is a duplicate
+	Position    record.Position           // the batch is readable on a node that has reached this position
+	Parts       []PartResult              // one for each part
+	Marks       []machine.Verdict         // the verdicts on the batch's marks, if it has any
+	Call        machine.TransactionResult // the result of the batch's call, if it has one
 }
 
 // PartResult says where a part is in its topic, or why it is not.
@@ -143,6 +150,9 @@ func (p PartResult) IsKnownByID() bool { return p.Duplicate && !p.Resent }
 // Check refuses a batch that nodes could not apply. It counts the records although the
 // server has done so: a wrong count would shift every later offset, on all nodes and permanently.
 func (b *Batch) Check() error {
+	if b.Call != nil {
+		return b.Call.Check()
+	}
 	if b.Offsets != nil {
 		return b.Offsets.Check()
 	}

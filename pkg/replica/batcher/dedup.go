@@ -274,7 +274,7 @@ func (b *Batcher) compareStored(part *record.Part, offset record.Offset, end rec
 	var stored []record.Batch
 	t, err := b.cfg.Topics.Find(part.Topic)
 	if err == nil {
-		stored, err = b.cfg.Topics.Read(t.NoWait(), offset, 1, func(n int) []byte { return make([]byte, n) })
+		stored, err = b.cfg.Topics.Read(new(t.NoWait()).WithOpen(), offset, 1, func(n int) []byte { return make([]byte, n) })
 	}
 	if pack.InBucket(err) != nil {
 		// An evicted record still exists. Counting it as equal could acknowledge records that are not stored.

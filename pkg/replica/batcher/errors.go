@@ -114,6 +114,12 @@ func (e *TopicError) Why() string {
 		return "only an administrator creates topics in this cluster (topics.create), with logd topic create"
 	case machine.OtherPartitions:
 		return "it has just been deleted or created with other partitions; retry"
+	case machine.HasOpenRecords:
+		return "a Kafka transaction has open records there; retry when it has ended, which 'logd transaction list' shows"
+	case machine.RefusesTransactions:
+		return `append-only topics, dead letters and "default" take no transactions, since an abort would leave a hole; use another topic`
+	case machine.TransactionsFull:
+		return "open and aborted transactions fill the cluster's table, or this principal's share of it; retry, or use shorter transactions"
 	case machine.InUse:
 		return "a queue sends its dead letters there; delete the queue first, which loses its jobs"
 	case machine.TooMany:

@@ -68,7 +68,7 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 func (m *Metrics) count(pr *proposal) {
 	now := time.Now()
 	for _, p := range pr.waiting {
-		if p.batch.Marks != nil || p.batch.Offsets != nil {
+		if p.batch.HasOnlyMarks() {
 			continue
 		}
 		m.batchSize.Observe(float64(p.batch.Count))

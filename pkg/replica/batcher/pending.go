@@ -83,7 +83,7 @@ func (p *PendingBatch) Wait(ctx context.Context) (Result, error) {
 func (p *PendingBatch) decide(o machine.Outcome, base record.Offset, next record.Position) {
 	switch o.Verdict {
 	case machine.Accepted, machine.Duplicate:
-		p.res = Result{Count: p.batch.Count, Duplicate: o.Verdict == machine.Duplicate, Position: next, Marks: o.Marks}
+		p.res = Result{Count: p.batch.Count, Duplicate: o.Verdict == machine.Duplicate, Position: next, Marks: o.Marks, Call: o.Call}
 		if o.Parts != nil {
 			p.outcomes = o.Parts
 			p.res.Parts = p.partResults(o.Parts, base)

@@ -115,6 +115,9 @@ func (pr *proposal) encode() []byte {
 func appendMerged(out []byte, merged []*PendingBatch) []byte {
 	h := merged[0].batch.stored()
 	extra := 0
+	if h.Call != nil {
+		return entry.AppendTransactionCall(out, h.Call)
+	}
 	if h.Offsets != nil {
 		return entry.AppendGroupCommit(out, h.Offsets)
 	}

@@ -64,6 +64,7 @@ type Topic struct {
 	splitBytes uint64
 	known      *atomic.Pointer[knownFloor] // nil until it has records in packs
 	seesPins   bool                        // see WithPins
+	seesOpen   bool                        // see WithOpen
 	patience   pack.Patience
 }
 
@@ -102,6 +103,7 @@ type Catalog struct {
 	laterSlots   int // how many of the slots are partitions other than 0
 	byID         map[uint64]*slot
 	withKeysByID map[uint64]struct{}   // the ids of the topics with keys
+	withOpenByID map[uint64]struct{}   // the ids of the partitions with open records
 	largestParts map[string]int        // by the bare name; see LargestPart
 	names        *btree.BTreeG[string] // the keys of slots
 	floors       machine.FloorIndex
@@ -142,7 +144,7 @@ type slot struct {
 // write is a topic between Stage and Wake.
 type write struct {
 	slot      *slot
-	published machine.Topic // readers get this until the log is readable up to staged.PositionAfter; zero: the topic is new
+	published machine.Topic // readers get this until the log is readable up to staged.SeenPosition; zero: the topic is new
 }
 
 const degree = 32 // of the B-trees
@@ -152,8 +154,8 @@ func New(log Log) *Catalog {
 	c := &Catalog{
 		log: log, slots: make(map[string]*slot), byID: make(map[uint64]*slot), names: btree.NewOrderedG[string](degree),
 		floors: machine.NewFloorIndex(), consumers: newConsumerTree(), queues: newConsumerTree(), withKeysByID: make(map[uint64]struct{}),
-		groups: newGroupIndex(),
-		tails:  keyTails{byTopic: make(map[uint64]*keyTail), work: make(chan struct{}, 1)},
+		groups: newGroupIndex(), withOpenByID: make(map[uint64]struct{}),
+		tails: keyTails{byTopic: make(map[uint64]*keyTail), work: make(chan struct{}, 1)},
 	}
 	c.journal.reset()
 	c.view.Store(new(View))
@@ -218,7 +220,7 @@ func (c *Catalog) topicAt(name string, position record.Position) (Topic, error) 
 	if s := c.slots[name]; s != nil {
 		t.Topic = s.staged
 		// The staged records are not readable yet. To show them would also split an atomic batch of several topics (I31).
-		if t.PositionAfter > position && s.write > 0 {
+		if t.SeenPosition() > position && s.write > 0 {
 			t.Topic = c.written[s.write-1].published
 		}
 		if t.Floor < c.View().Packed {

@@ -184,13 +184,16 @@ func (s *cutSearch) judgeAll(ctx context.Context, spans []keySpan, onlyDeletions
 func (s *cutSearch) judge(hash record.KeyHash) error {
 	var newest pack.KeyRow
 	var isDeleted bool
-	var values []pack.KeyRow
+	var values, open []pack.KeyRow
 	var tombstoneEnd record.Position
 	for _, p := range s.partitions {
 		r, ok, err := p.last(hash, p.runs(), false)
-		if err != nil {
+		behind, behindErr := p.rowsFromStable(hash)
+		if err := cmp.Or(err, behindErr); err != nil {
 			return err
 		}
+		// An open value may become its partition's last one. But it replaces nothing yet, since it may be aborted.
+		open = append(open, slices.DeleteFunc(behind, func(r pack.KeyRow) bool { return r.IsTombstone || !p.isOpen(&r) })...)
 		if !ok {
 			continue
 		}
@@ -209,8 +212,8 @@ func (s *cutSearch) judge(hash record.KeyHash) error {
 	if newest.Position >= s.floors[newest.Topic] {
 		return nil
 	}
-	for _, r := range values {
-		if r.Position < tombstoneEnd {
+	for _, r := range slices.Concat(values, open) {
+		if r.Position < tombstoneEnd || r.Position > newest.Position {
 			continue
 		}
 		doubtAt(s.doubtful, &r)

@@ -34,7 +34,7 @@ func (c *Catalog) CheckErased(e *ErasureCheck, found record.KeyLookup) error {
 	if err != nil {
 		return err
 	}
-	batches, err := c.Read(t.NoWait(), found.Offset, 1, func(n int) []byte { return make([]byte, n) })
+	batches, err := c.Read(new(t.NoWait()).WithOpen(), found.Offset, 1, func(n int) []byte { return make([]byte, n) })
 	if err != nil {
 		return err
 	}

@@ -20,10 +20,18 @@ type KeyRange struct {
 
 // ReadKeyRange is ReadKey for a range.
 func (c *Catalog) ReadKeyRange(id uint64, q KeyRange) (page KeyPage, _ error) {
+	var end record.Offset
 	err := c.withKeys(id, func(k *topicKeys) error {
 		page = KeyPage{Topic: k.Topic}
 		k.patience = q.Patience
-		rows, err := k.findRange(&q, &page.Since)
+		var err error
+		end, err = k.historyEnd(&q.KeyQuery, q.Until)
+		if err != nil {
+			return err
+		}
+		decided := q
+		decided.Until = end
+		rows, err := k.findRange(&decided, &page.Since)
 		if err != nil {
 			return err
 		}
@@ -34,7 +42,7 @@ func (c *Catalog) ReadKeyRange(id uint64, q KeyRange) (page KeyPage, _ error) {
 		page.More = len(page.Records) < len(rows)
 		return nil
 	})
-	switch end := min(q.Until, page.Topic.Next); {
+	switch {
 	case page.More && q.NewestFirst:
 		page.Next = page.Records[len(page.Records)-1].First
 	case page.More:
@@ -87,7 +95,7 @@ func (k *topicKeys) findBackward(hash record.KeyHash, from, until record.Offset,
 		for _, isTombstone := range []bool{false, true} {
 			below := until
 			for range limit {
-				r, ok := k.file.Last(pack.KeyID{Topic: k.ID, Hash: hash, IsTombstone: isTombstone}, below)
+				r, ok := k.lastInFile(pack.KeyID{Topic: k.ID, Hash: hash, IsTombstone: isTombstone}, below)
 				if !ok || r.Offset < from || !k.includes(&r) {
 					break
 				}
@@ -109,6 +117,7 @@ func (c *Catalog) ReadOrScanKeyRange(id uint64, q KeyRange) (KeyPage, error) {
 	if q.NewestFirst {
 		return c.scanKeyBackward(id, &q)
 	}
+	q.AwaitsBelow = min(q.AwaitsBelow, q.Until)
 	page, err = c.ReadOrScanKey(id, q.KeyQuery)
 	if page.Next >= q.Until {
 		page.Records = slices.DeleteFunc(page.Records, func(b record.Batch) bool { return b.First >= q.Until })
@@ -131,8 +140,8 @@ func (c *Catalog) scanKeyBackward(id uint64, q *KeyRange) (KeyPage, error) {
 	if err != nil {
 		return KeyPage{}, err
 	}
-	s := keyScan{KeyPage: KeyPage{Topic: t.with(q.Patience)}, c: c, key: q.Key, until: time.Now().Add(keyScanTime)}
-	err = s.historyBackward(max(lowest, q.From), min(q.Until, t.ReadEnd()), &q.KeyQuery)
+	s := keyScan{KeyPage: KeyPage{Topic: new(t.with(q.Patience)).WithOpen()}, c: c, key: q.Key, until: time.Now().Add(keyScanTime)}
+	err = s.historyBackward(max(lowest, q.From), min(q.Until, t.Next), &q.KeyQuery)
 	if c.Visibility(&t).IsSparse() { // compaction may have removed a record for one that the scan does not reach
 		err = ErrNotIndexed
 	}

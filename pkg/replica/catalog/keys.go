@@ -190,6 +190,18 @@ func (k *topicKeys) runs() manifest.Runs {
 	return k.view.Runs.Between(k.Floor, k.PositionAfter)
 }
 
+// lastInFile returns the last row of the open key file below an offset. It passes over the rows that a transaction hides, and
+// may return one below the floor.
+func (k *topicKeys) lastInFile(id pack.KeyID, below record.Offset) (pack.KeyRow, bool) {
+	for {
+		r, ok := k.file.Last(id, below)
+		if !ok || !k.Transactions.IsUsed || r.Position < k.Floor || k.includes(&r) {
+			return r, ok
+		}
+		below = r.Offset
+	}
+}
+
 // last returns a key's newest row above the floor, among the unpacked records and those of some runs.
 func (k *topicKeys) last(hash record.KeyHash, runs manifest.Runs, onlyTombstones bool) (found pack.KeyRow, ok bool, err error) {
 	take := func(r pack.KeyRow, exists bool) {
@@ -206,10 +218,10 @@ func (k *topicKeys) last(hash record.KeyHash, runs manifest.Runs, onlyTombstones
 			return found, false, ErrNotIndexed // any value of the key's history may be a tombstone by now
 		}
 		if err = k.open(&runs[i]); err == nil && k.Keys.TombstoneEnd > 0 {
-			take(k.file.Last(pack.KeyID{Topic: k.ID, Hash: hash, IsTombstone: true}, k.Next))
+			take(k.lastInFile(pack.KeyID{Topic: k.ID, Hash: hash, IsTombstone: true}, k.Next))
 		}
 		if err == nil && !onlyTombstones {
-			take(k.file.Last(pack.KeyID{Topic: k.ID, Hash: hash}, k.Next))
+			take(k.lastInFile(pack.KeyID{Topic: k.ID, Hash: hash}, k.Next))
 		}
 		isOutdated = k.Keys.Nulls.Outdates(planned, found.Offset)
 	}
@@ -232,6 +244,7 @@ type Lookup struct {
 }
 
 // Refresh brings l up to the end of the named topic. It reads no key file unless records that l has not seen are packed.
+// It returns an *OpenError while the key's newest record is open, since a condition would then depend on how that ends.
 func (c *Catalog) Refresh(l *Lookup, topic string) error {
 	t, err := c.Find(topic)
 	if err == nil && l.WholeKey != "" && t.Config.IsPartitioned() {
@@ -251,9 +264,12 @@ func (c *Catalog) Refresh(l *Lookup, topic string) error {
 			now = l.KeyLookup
 			runs = nil
 		}
+		k.includeOpen()
 		switch r, ok, err := k.last(l.Hash, runs, false); {
 		case err != nil:
 			return err
+		case ok && k.isOpen(&r):
+			return &OpenError{k.Name, r.Offset}
 		case ok && r.IsTombstone:
 			now = record.KeyLookup{}
 		case ok:
@@ -280,6 +296,10 @@ type KeyQuery struct {
 	MaxRecords, MaxBytes int
 	// With pack.NoWait, a page also ends before a record that has yet to come from the bucket.
 	Patience pack.Patience
+
+	// A history ends before the key's first open record. If that lies below AwaitsBelow and the result would lack something, the
+	// error is an *OpenError instead.
+	AwaitsBelow record.Offset
 }
 
 // KeyPage is the result of a KeyQuery.
@@ -299,9 +319,14 @@ type KeyPage struct {
 // ReadKey reads a key of the topic with that id. Besides those of Read, its errors are ErrNoKeys and ErrNotIndexed.
 func (c *Catalog) ReadKey(id uint64, q KeyQuery) (page KeyPage, _ error) {
 	err := c.withKeys(id, func(k *topicKeys) error {
-		page = KeyPage{Topic: k.Topic, Next: max(q.From, k.Next)}
+		end, err := k.historyEnd(&q, k.Next)
+		page = KeyPage{Topic: k.Topic, Next: max(q.From, end)}
+		if err != nil {
+			return err
+		}
 		k.patience = q.Patience
 		rows, err := k.find(&q, &page.Since)
+		rows = slices.DeleteFunc(rows, func(r pack.KeyRow) bool { return r.Offset >= end })
 		var batch record.Batch
 		for size := 0; len(rows) > 0 && err == nil && !page.More; rows = rows[1:] {
 			var one record.Batch

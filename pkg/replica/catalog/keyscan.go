@@ -31,6 +31,7 @@ func (c *Catalog) ReadOrScanKey(id uint64, q KeyQuery) (KeyPage, error) {
 		return page, err
 	}
 	s.Topic.patience = q.Patience
+	s.Topic.seesOpen = true                  // as in the index, a committed record counts also behind an open one
 	lowest, err := c.EstimateLowest(s.Topic) // step passes deleted records
 	switch t := &s.Topic; {
 	case err != nil:
@@ -64,14 +65,24 @@ func (s *keyScan) history(from record.Offset, q *KeyQuery) (err error) {
 	size, isFull := 0, false
 	s.Next = from
 	end := s.Topic.ReadEnd()
+	var cut historyCut
 	for s.Next < end && err == nil && !s.More {
 		s.Next, err = s.step(s.Next, func(one record.Batch) bool {
+			if !cut.note(one.First, s.Topic.Transactions.Open.Has(one.First)) {
+				return true
+			}
 			s.Records = append(s.Records, one)
 			size += len(one.Records)
 			isFull = len(s.Records) >= q.MaxRecords || size >= q.MaxBytes
 			return !isFull
 		})
 		s.More = s.Next < end && (isFull || s.isSpent())
+	}
+	if cut.isMade {
+		cut.hidesCommitted = cut.hidesCommitted || s.Next < end // the scan has not seen the rest
+		s.Next = cut.offset
+		s.More = false
+		return cmp.Or(err, cut.check(s.Topic.Name, q))
 	}
 	if pack.IsPending(err) && s.Next > from {
 		s.More = true

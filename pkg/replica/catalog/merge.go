@@ -131,7 +131,7 @@ func (m *merge) span(b *record.Batch) (begin, end rank) {
 // addAtPosition adds a partition that begins at a position. Finding its offset may need the bucket, so a step does that.
 func (m *merge) addAtPosition(t Topic, position record.Position) *mergedPartition {
 	if position >= t.PositionAfter {
-		return m.addAtOffset(t, t.ReadEnd(), position)
+		return m.addAtOffset(t, t.Next, position)
 	}
 	p := &mergedPartition{Topic: t, number: partitionOf(t.Name)}
 	m.move(p, 0, m.rankAt(position))
@@ -143,6 +143,7 @@ func (m *merge) addAtOffset(t Topic, offset record.Offset, position record.Posit
 	p := &mergedPartition{Topic: t, number: partitionOf(t.Name), isLocated: true}
 	if m.isBackward {
 		position = min(position, t.PositionAfter)
+		offset = min(offset, t.ReadEnd())
 	}
 	m.move(p, offset, m.rankAt(position))
 	return p
@@ -288,7 +289,10 @@ func (m *merge) locate(p *mergedPartition) error {
 		return err
 	}
 	p.isLocated = true
-	m.move(p, min(offset, p.ReadEnd()), p.head)
+	if m.isBackward {
+		offset = min(offset, p.ReadEnd())
+	}
+	m.move(p, min(offset, p.Next), p.head)
 	return nil
 }
 
@@ -346,7 +350,9 @@ func (m *merge) collect(p *mergedPartition, b *record.Batch) {
 	m.readBytes += len(b.Records)
 	if m.key != nil {
 		for one := range recordsWithKey(b, m.key) {
-			m.addToPool(p, one, nil)
+			if !p.Transactions.Open.Has(one.First) { // a scan goes on behind open records
+				m.addToPool(p, one, nil)
+			}
 		}
 		return
 	}

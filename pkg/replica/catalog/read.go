@@ -24,7 +24,7 @@ func (t *Topic) chain(v *View) commitlog.Chain {
 // Read returns complete batches of t, beginning with the one that contains offset: as many as fit in maxBytes, but at
 // least one. The buffer function provides the memory, as in commitlog.Log.ReadInto. The numbers in a
 // *commitlog.OutOfRangeError are offsets of the topic, not positions. Erased records come as placeholders, and
-// compacted ones as holes.
+// compacted and aborted ones as holes. It ends at t.ReadEnd.
 func (c *Catalog) Read(t Topic, offset record.Offset, maxBytes int, buffer func(int) []byte) ([]record.Batch, error) {
 	return c.read(&t, offset, maxBytes, buffer, func(v *View) ([]record.Batch, error) { return c.readLog(v, &t, offset, maxBytes, buffer) })
 }
@@ -73,7 +73,7 @@ func (c *Catalog) Locate(t Topic, offset record.Offset) (_ record.Position, appe
 	return b.PositionOf(offset), b.Timestamp, nil
 }
 
-// Probe returns when the record of t at offset was appended. If compaction has removed it, Probe instead returns where the hole ends.
+// Probe returns when the record of t at offset was appended. If it is compacted or aborted, Probe instead returns where the hole ends.
 // Another hole may follow.
 func (c *Catalog) Probe(t Topic, offset record.Offset) (appended int64, holeEnd record.Offset, _ error) {
 	b, isHole, err := c.locate(&t, offset)
@@ -84,8 +84,9 @@ func (c *Catalog) Probe(t Topic, offset record.Offset) (appended int64, holeEnd 
 }
 
 // locate returns the batch at an offset. It reads no records from the log, and no large one from a pack.
-func (c *Catalog) locate(t *Topic, offset record.Offset) (_ record.Batch, isHole bool, _ error) {
-	if v := c.View(); t.LargestPart > 0 && t.Pins.From <= offset && offset < t.ReadEnd() {
+func (c *Catalog) locate(partition *Topic, offset record.Offset) (_ record.Batch, isHole bool, _ error) {
+	t := new(partition.WithOpen()) // a position and a time reveal nothing of a record
+	if v := c.View(); t.LargestPart > 0 && t.Pins.From <= offset && offset < t.Next && !v.Aborted.Has(t.ID, offset) {
 		// No cache has such a record, so each scrape of the consumers' ages would decompress it again.
 		k := c.Packs.ChunkAt(v.Runs.Between(t.Floor, t.PositionAfter), t.ID, offset)
 		if k != nil && k.IsLarge() && k.Position >= max(t.Floor, v.Lowest) {
@@ -99,7 +100,7 @@ func (c *Catalog) locate(t *Topic, offset record.Offset) (_ record.Batch, isHole
 		} else {
 			a, err = c.log.FindInChain(t.chain(v), uint64(offset))
 		}
-		if err != nil {
+		if err != nil || v.Aborted.Has(t.ID, offset) {
 			a.Len = 0
 		}
 		return []record.Batch{BatchOf(&a).Batch}, err
@@ -122,6 +123,7 @@ func (c *Catalog) WithCleanState(t *Topic, read func()) (s record.CleanState) {
 	after.Keys = c.KeysOf(t.ID)
 	s.HasKeys = after.AllowsHoles()
 	s.Horizon = after.Keys.Horizon
+	s.DecidedAt = t.Transactions.DecidedAt
 	return s
 }
 

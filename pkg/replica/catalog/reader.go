@@ -102,6 +102,7 @@ type Reader struct {
 	topicID    uint64 // the lowest id among the partitions; 0 until the first lookup
 	partitions map[int]*readPartition
 	logEnd     record.Position // the moment of the last lookup
+	stableEnd  record.Position // the reader stops there for now: at logEnd, or before at an open record of any partition
 	view       *View           // from before the oldest batch in the pool was read
 
 	span     readerSpan
@@ -174,7 +175,7 @@ func (r *Reader) Partitions() (firstID uint64, count int) {
 func (r *Reader) LogEnd() record.Position { return r.logEnd }
 
 // Read returns the next batches: at least one, and otherwise at most maxBytes. A page may be short, as where the packs end.
-// Read returns none only at the end of the topic or the range, and does not wait for more.
+// Read returns none only at the end of the topic or the range, or at an open transaction, and does not wait for more.
 // The buffer function may provide the memory, as in Catalog.Read.
 //
 // Besides the errors above, it returns those of Catalog.Read, and ErrNotFound once the topic is deleted. After an error, Read
@@ -232,8 +233,9 @@ func (r *Reader) lookUp() error {
 		return err
 	}
 	r.logEnd = topics[0].Position
+	r.stableEnd = StablePosition(topics)
 	if r.query.Backward && r.position == math.MaxUint64 {
-		r.position = r.logEnd
+		r.position = r.stableEnd
 	}
 	if r.logEnd < r.position { // the records up to the position have yet to come, and would be taken for later ones
 		return ErrAhead
@@ -400,6 +402,9 @@ func (r *Reader) soleSource() *readPartition {
 		return nil
 	}
 	p, _ := m.waiting.Min()
+	if r.stableEnd < min(p.PositionAfter, p.StablePosition()) { // only a merge can stop at the open record of another partition
+		return nil
+	}
 	return r.partitions[p.number]
 }
 
@@ -445,7 +450,10 @@ func (r *Reader) fill(maxBytes int) error {
 	// At the end, each partition may have read one step too far. Together that wastes about half a page.
 	stepBytes := min(max(maxBytes/(2*max(m.waiting.Len(), 1)), minStepBytes), maxStepBytes)
 	bound := m.shrinkPool(maxBytes) // the batches from this rank on are known not to fit
-	var pending []*mergedPartition  // they wait for the bucket
+	if !m.isBackward {
+		bound = min(bound, m.rankAt(r.stableEnd))
+	}
+	var pending []*mergedPartition // they wait for the bucket
 	var pendingErr error
 	defer func() {
 		m.scratch = nil // an idle reader keeps no memory
@@ -521,11 +529,11 @@ func (r *Reader) finishPage(page []PartitionBatch, horizonSum uint64) {
 		reached = m.rankAt(page[last].PositionAfter())
 	}
 	// No unread record lies before the frontier. A bookmark that has passed the gap is not disturbed by a floor within it.
-	end := m.rankAt(r.logEnd)
+	end := m.rankAt(r.stableEnd)
 	if m.isBackward {
 		end = m.rankAt(0)
 	} else if r.span.until != nil {
-		end = m.rankAt(min(r.logEnd, r.span.until.position))
+		end = m.rankAt(min(r.stableEnd, r.span.until.position))
 	}
 	start := r.position
 	r.position = m.positionAt(max(reached, min(m.frontier(), end)))
@@ -555,7 +563,7 @@ func (r *Reader) finishPage(page []PartitionBatch, horizonSum uint64) {
 	}
 	for _, p := range r.partitions {
 		if p.PositionAfter <= r.position {
-			p.returned = p.end()
+			p.returned = max(p.returned, p.end())
 		}
 	}
 	r.bookmark = r.bookmarkAt(r.position, r.offsetSum())

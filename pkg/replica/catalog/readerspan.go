@@ -104,6 +104,8 @@ func (r *Reader) resolveSpan(topics []Topic) error {
 		if err := s.until.findPosition(r.c, topics); err != nil {
 			return err
 		}
+		// A range ends before an open transaction, so that it can be complete without a wait.
+		s.until.position = min(s.until.position, r.stableEnd)
 		if !r.query.Backward || s.until.last > 0 {
 			highs, err = s.until.findOffsets(r.c, topics)
 			if err != nil {
@@ -182,7 +184,7 @@ func (s *boundSearch) findPosition(c *Catalog, topics []Topic) error {
 	switch {
 	case s.point == nil:
 	case s.point.Last != nil:
-		s.bound = bound{position: topics[0].Position, last: *s.point.Last}
+		s.bound = bound{position: StablePosition(topics), last: *s.point.Last}
 	case s.point.Time != nil:
 		// The search may take several calls. A partition that it has finished may get records meanwhile, which lie after this end.
 		s.logEnd = cmp.Or(s.logEnd, new(topics[0].Position))
@@ -202,7 +204,7 @@ func (s *boundSearch) findPosition(c *Catalog, topics []Topic) error {
 // positionAt returns the position of the first record of t that was appended at or after a time, or else the log's end.
 func (c *Catalog) positionAt(t Topic, unixNano int64) (record.Position, error) {
 	offset, err := c.OffsetAt(t, unixNano)
-	if err != nil || offset >= t.ReadEnd() {
+	if err != nil || offset >= t.Next {
 		return t.Position, err
 	}
 	position, _, err := c.Locate(t, offset)

@@ -34,7 +34,7 @@ func (c *Catalog) Scan(hold *Hold, from record.Position, wants func(topic uint64
 func (s *Scanner) Position() record.Position { return s.position }
 
 // Peek returns the next batch below a readable position, or nil. The batch is valid until the next Peek, and its records are
-// immutable. Erased records come as placeholders. The parts of an atomic batch have the same Index and Timestamp.
+// immutable. Erased records come as placeholders, and aborted ones as holes. Open records come like any other. The parts of an atomic batch have the same Index and Timestamp.
 func (s *Scanner) Peek(end record.Position) (*pack.Batch, error) {
 	for {
 		if v := s.currentView(); v != s.view {

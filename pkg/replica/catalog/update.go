@@ -72,6 +72,7 @@ func (c *Catalog) Load(m *machine.Machine) {
 	c.laterSlots = 0
 	clear(c.byID)
 	clear(c.withKeysByID)
+	clear(c.withOpenByID)
 	clear(c.largestParts)
 	clear(c.tails.byTopic)
 	wait.Wake(c.tails.work)
@@ -188,7 +189,8 @@ func (c *Catalog) put(t machine.Topic) {
 		c.bareCalls.noteNewRow(t.Name)
 		c.watches.noteRow(t.Name)
 	}
-	if t.PositionAfter != s.staged.PositionAfter || t.Next != s.staged.Next {
+	// The end of a transaction counts as growth: it shows records, or lets readers pass them.
+	if t.SeenPosition() != s.staged.SeenPosition() || t.Next != s.staged.Next {
 		c.written = append(c.written, write{s, s.staged})
 		s.write = len(c.written)
 	}
@@ -203,6 +205,7 @@ func (c *Catalog) put(t machine.Topic) {
 		added = t.Next
 	}
 	c.tails.note(&t, added, c.View())
+	c.noteOpen(&t)
 	c.noteLargePart(&t)
 	if s.staged.ID != 0 && !retainsAlike(&s.staged, &t) {
 		c.rules.Add(1)
@@ -217,7 +220,7 @@ func retainsAlike(a, b *machine.Topic) bool {
 	return a.Floor == b.Floor && a.Pins == b.Pins && hasSameKeys
 }
 
-// RulesVersion rises after the manifest.Rule of any topic has changed, except by an erasure, which changes the View.
+// RulesVersion rises after the manifest.Rule of any topic has changed, except by an erasure or an abort, which change the View.
 func (c *Catalog) RulesVersion() uint64 { return c.rules.Load() }
 
 // remove deletes a topic with its consumers; mu is held.
@@ -228,6 +231,7 @@ func (c *Catalog) remove(s *slot) {
 	delete(c.slots, t.Name)
 	c.laterSlots -= min(partitionOf(t.Name), 1)
 	delete(c.byID, t.ID)
+	delete(c.withOpenByID, t.ID)
 	delete(c.largestParts, t.Name) // partition 0 has the bare name, and all partitions go together
 	if t.HasKeys() {
 		delete(c.withKeysByID, t.ID)

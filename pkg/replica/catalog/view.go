@@ -27,7 +27,7 @@ func (c *Catalog) View() *View { return c.view.Load() }
 // are the current ones, so they cover every read that has finished.
 func (c *Catalog) Visibility(t *Topic) manifest.Visibility {
 	v := c.View()
-	current := t.Topic
+	current := *t
 	current.Keys = c.KeysOf(t.ID)
 	return current.Visibility(&v.Manifest)
 }
@@ -39,7 +39,7 @@ func (v *View) visibilityOf(t *Topic) manifest.Visibility { return t.Visibility(
 func (c *Catalog) showView(m *machine.Machine) {
 	v := c.View()
 	lowest := max(m.Lowest, c.lateStart)
-	if v.Lowest != lowest || v.Head != m.Manifest().Head {
+	if v.Lowest != lowest || v.Head != m.Manifest().Head || v.Aborted != m.Manifest().Aborted {
 		c.keepErasures(m.Manifest().Purged)
 		c.view.Store(&View{m.Manifest(), lowest})
 		wait.Wake(c.tails.work)

@@ -133,7 +133,10 @@ func (k *topicKeys) newestOfAll(key []byte) (_ pack.KeyRow, ok bool, _ error) {
 			value = r
 		}
 	}
-	if value == nil {
+	if newest != nil && err == nil { // only a condition's lookup finds open rows
+		err = k.refuseOpen(newest)
+	}
+	if value == nil || err != nil {
 		return pack.KeyRow{}, false, err
 	}
 	holder := &k.holderOf(newest).Keys.Partition
@@ -154,6 +157,7 @@ func (w *wholeKeys) describe(page *KeyPage, rows []pack.KeyRow, owners []int) {
 	// A session must cover the tombstones of every partition, or a slower node would bring their keys back.
 	for _, p := range w.partitions {
 		page.Topic.PositionAfter = max(page.Topic.PositionAfter, p.PositionAfter)
+		page.Topic.Transactions.DecidedAt = max(page.Topic.Transactions.DecidedAt, p.Transactions.DecidedAt)
 	}
 }
 
@@ -162,17 +166,19 @@ func (c *Catalog) ReadNewestOfAll(id uint64, keys [][]byte, maxBytes int) (KeyPa
 	return c.readNewest(c.wholeKeysOf, id, keys, maxBytes)
 }
 
-// PartitionsWithKey returns the partitions besides own in which a key exists. Its errors are those of ReadKey.
+// PartitionsWithKey returns the partitions besides own in which a key exists, or may once a transaction has ended.
+// Its errors are those of ReadKey.
 func (c *Catalog) PartitionsWithKey(base string, key []byte, own int) (numbers []int, _ error) {
 	first, err := c.Find(base)
 	if err != nil {
 		return nil, err
 	}
 	err = c.withScope(c.wholeKeysOf, first.ID, func(k *topicKeys) error {
+		k.includeOpen()
 		rows, err := k.newestOfEach(key, own)
 		numbers = nil
 		for i := range rows {
-			if !rows[i].IsTombstone {
+			if !rows[i].IsTombstone || k.refuseOpen(&rows[i]) != nil {
 				numbers = append(numbers, k.whole.numberOf(&rows[i]))
 			}
 		}

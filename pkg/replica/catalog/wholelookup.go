@@ -22,6 +22,7 @@ func (c *Catalog) refreshWhole(l *Lookup, base string) error {
 		if stillHolds && l.Next == next {
 			return nil
 		}
+		k.includeOpen()
 		var now record.KeyLookup
 		var r pack.KeyRow
 		var ok bool
@@ -67,6 +68,9 @@ func (k *topicKeys) newestUnpackedOfAll(hash record.KeyHash, since record.Positi
 			newest = r
 			ok = true
 		}
+	}
+	if ok {
+		return newest, ok, k.refuseOpen(&newest)
 	}
 	return newest, ok, nil
 }

@@ -80,7 +80,7 @@ func (rc *receiver) windowOfOldest(rows []catalog.Topic) (windowEnds, error) {
 		}
 	}
 	ends := make([]record.Offset, len(rc.keys.partitions))
-	if oldest != nil {
+	if oldest != nil && oldestPosition < catalog.StablePosition(rows) { // an earlier job of its key may be open
 		ends[oldest.number] = oldest.firstFresh + 1
 	}
 	return windowEnds{offsets: ends}, nil

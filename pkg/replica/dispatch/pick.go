@@ -211,14 +211,18 @@ func (p *pick) tableToScan() *jobs.Table {
 	return p.table
 }
 
+// maxUndecided is how many due jobs behind an open transaction a scan passes. The end of the transaction wakes the queue.
+const maxUndecided = 4096
+
 // appendDue appends enough of the due jobs to fill the response.
 func (p *pick) appendDue(due []*jobs.Job, oldest iter.Seq[*jobs.Job]) []*jobs.Job {
 	hasIsolated := p.rc.isIsolatedElsewhere || p.hasIsolated(p.rc.process)
 	suspects := 0
+	undecided := 0
 	limit := len(due) + p.scanLimit()
 	for j := range oldest {
 		switch {
-		case len(due) == limit || suspects == maxSuspects:
+		case len(due) == limit || suspects == maxSuspects || undecided == maxUndecided:
 			// The loop may have the table's lock, so a long scan would stall the state machine.
 			return due
 		case j.State != jobs.Ready && j.Time > p.millis():
@@ -226,7 +230,9 @@ func (p *pick) appendDue(due []*jobs.Job, oldest iter.Seq[*jobs.Job]) []*jobs.Jo
 			if j.State != jobs.Blocked { // blocked jobs come by offset, so a later one may be due
 				return due
 			}
-		case p.pending[j.Offset] > 0 || j.Offset >= p.Topic.ReadEnd(): // the table may be ahead of the catalog
+		case p.pending[j.Offset] > 0:
+		case j.Offset >= p.Topic.ReadEnd(): // the table may be ahead of the catalog, or the job lies behind an open record
+			undecided++
 		case p.waitsForKey(j): // it is no suspect: any number of such jobs may precede one that can run
 		case hasIsolated && p.needsIsolation(j):
 			suspects++

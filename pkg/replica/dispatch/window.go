@@ -73,8 +73,13 @@ func offsetIn(offsets []record.Offset, partition int) record.Offset {
 // It never waits for the bucket, so the caller may hold a lock. After an error that pack.IsPending, the next call gets further.
 func (w *window) update(topics *catalog.Catalog, partitions []catalog.Topic, from []record.Offset, until record.Position) (windowEnds, error) {
 	all := windowEnds{offsets: make([]record.Offset, partitionOf(partitions[len(partitions)-1].Name)+1), isOpen: true}
+	stable := catalog.StablePosition(partitions)
 	for i := range partitions {
-		all.offsets[partitionOf(partitions[i].Name)] = partitions[i].ReadEnd()
+		end, err := orderedEnd(topics, &partitions[i], stable, until)
+		if err != nil {
+			return windowEnds{}, err
+		}
+		all.offsets[partitionOf(partitions[i].Name)] = end
 	}
 	unread := make([]record.Offset, len(all.offsets))
 	lagging := 0
@@ -99,6 +104,15 @@ func (w *window) update(topics *catalog.Catalog, partitions []catalog.Topic, fro
 		return windowEnds{offsets: w.ends}, nil
 	}
 	return all, nil
+}
+
+// orderedEnd returns the offset below which the records of t may be delivered in each key's order. If the first open record of
+// any partition lies before the position until, a later record in t may have its key, and must wait for it.
+func orderedEnd(topics *catalog.Catalog, t *catalog.Topic, stable, until record.Position) (record.Offset, error) {
+	if stable >= min(until, t.PositionAfter, t.StablePosition()) {
+		return t.ReadEnd(), nil
+	}
+	return topics.OffsetFrom(t.NoWait(), stable)
 }
 
 // isAnyBelow reports whether any partition's offset is below its bound.
@@ -128,7 +142,7 @@ func (w *window) scan(topics *catalog.Catalog, partitions []catalog.Topic, from 
 		}
 	}
 	// Later records may be in partitions that the caller does not know yet.
-	s := windowScan{stop: min(until, partitions[0].Position), ends: slices.Clone(from), keys: make(map[uint64]keyUse)}
+	s := windowScan{stop: min(until, catalog.StablePosition(partitions)), ends: slices.Clone(from), keys: make(map[uint64]keyUse)}
 	err = s.read(reader)
 	switch {
 	case err == nil, s.records > 0: // a shorter window is valid too, and the next scan meets an error that lasts

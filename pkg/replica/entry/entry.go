@@ -52,7 +52,8 @@ func CheckBatchBytes(n int) error {
 //	  succeed  type 4 | former uuid, 36 characters | uuid, 36 characters
 //
 // parts.go, marks.go, topics.go, consumers.go and mirror.go have the layouts of topics, consumers and mirrors.
-// groups.go and commits.go have those of Kafka's groups, and frames.go that of compressed parts.
+// groups.go and commits.go have those of Kafka's groups, transactions.go those of transactions, and frames.go
+// that of compressed parts.
 const (
 	kindData    = 1
 	kindControl = 2
@@ -114,7 +115,7 @@ func BeginData(dst []byte, batches int) []byte {
 	return binary.AppendUvarint(append(dst, kindData), uint64(batches))
 }
 
-// Batch is a batch of a data entry. It has parts, marks, or the commit of a Kafka group.
+// Batch is a batch of a data entry. It has parts, marks, the commit of a Kafka group, or a call about a transaction.
 type Batch struct {
 	Producer      [16]byte
 	PrincipalHash uint64 // a copied batch stores its SourceID here
@@ -139,11 +140,15 @@ type Batch struct {
 	Marks []record.Mark // a batch with marks has nothing else
 
 	Offsets *GroupCommit // a batch with a commit has nothing else
+
+	Call *TransactionCall // a batch with a call has nothing else
 }
 
 // Size returns an upper bound on the bytes that h takes in an entry.
 func (h *Batch) Size() int {
 	switch {
+	case h.Call != nil:
+		return batchFixedBytes + h.Call.Size()
 	case h.Offsets != nil:
 		return batchFixedBytes + h.Offsets.Size()
 	case h.Marks != nil:

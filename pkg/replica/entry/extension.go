@@ -47,12 +47,15 @@ const (
 	TombstonesExtension Extension = "the tombstones of a compacted Kafka topic"
 	// CheckedCutExtension is a CutCheck, or what a copy or an import must know of the cuts in its source.
 	CheckedCutExtension Extension = "the keys that a trim or a size limit has made doubtful"
+
+	// TransactionExtension is a call about a transaction, a part in one, or a topic in which aborts may have left holes.
+	TransactionExtension Extension = "Kafka's transactions"
 )
 
 // format5Extensions lists the extensions that need format 5. All others need format 4.
 var format5Extensions = []Extension{
 	LargeExtension, uniqueExtension, skipOverlapExtension, rateBurstExtension, appendTimeExtension,
-	wholeConditionExtension, TombstonesExtension, CheckedCutExtension, CompressionExtension,
+	wholeConditionExtension, TombstonesExtension, CheckedCutExtension, CompressionExtension, TransactionExtension,
 }
 
 // Format returns the oldest format that has x. For "", that is the format whose layouts the extensions add to.
@@ -218,6 +221,9 @@ func (c *MirrorChange) extension() (_ Extension, topic string) {
 // Extension returns a feature of the batch's parts or marks that needs format 4 or 5, and the topic that uses it.
 func (h *Batch) Extension() (_ Extension, topic string) {
 	var found finding
+	if h.Call != nil {
+		found.note(TransactionExtension, "")
+	}
 	if h.Offsets != nil {
 		found.note(groupExtension, h.Offsets.Offsets[0].Topic)
 	}
@@ -240,6 +246,8 @@ func markExtension(m *record.Mark) Extension {
 func partExtension(p *record.Part) (_ Extension, topic string) {
 	switch x := extrasOf(p); {
 	case p.Refused:
+	case p.Kafka != nil && (p.Kafka.Opened != 0 || p.Kafka.TransactionalID != ""):
+		return TransactionExtension, p.Topic
 	case p.Frames != nil:
 		return CompressionExtension, p.Topic
 	case record.IsLarge(len(p.Records)) && p.Kafka == nil: // the leader refuses a Kafka client's itself, as too large

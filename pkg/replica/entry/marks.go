@@ -124,6 +124,9 @@ func (h *Batch) decodeMarks(body []byte) error {
 	if len(body) > 0 && body[0] == groupCommitMark {
 		return h.decodeGroupCommit(body[1:])
 	}
+	if len(body) > 0 && body[0] == transactionMark {
+		return h.decodeTransactionCall(body[1:])
+	}
 	f := Fields{Rest: body}
 	h.Marks = make([]record.Mark, 0, min(len(body)/32+1, MaxJobMarks))
 	var previous *record.Mark

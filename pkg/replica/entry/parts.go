@@ -31,7 +31,7 @@ const (
 
 	partFixedBytes    = 1 + 1 + 4 + 4
 	maxConditionBytes = 1 + 3*2 + 9*11
-	maxExtrasBytes    = 1 + 6*2 + 3*11 + 4 + 6 // a spread is smaller than the fields of Kafka, which it excludes
+	maxExtrasBytes    = 1 + 6*2 + 4*11 + 4 + 6 // a spread is smaller than the fields of Kafka, which it excludes
 )
 
 func conditionFields(k *record.KeyCondition, c *row.Codec) {
@@ -65,6 +65,7 @@ type partExtras struct {
 	sequence       uint32
 	hasPredecessor bool
 	principal      uint64
+	opened         uint64 // from format 5 on
 }
 
 func extrasOf(p *record.Part) partExtras {
@@ -83,6 +84,7 @@ func extrasOf(p *record.Part) partExtras {
 		x.sequence = uint32(k.Sequence)
 		x.hasPredecessor = k.HasPredecessor
 		x.principal = k.Principal
+		x.opened = k.Opened
 	}
 	return x
 }
@@ -102,6 +104,7 @@ func (x *partExtras) fields(c *row.Codec) {
 	row.Int(c, 12, &x.spread.Keyless)
 	c.Bool(13, &x.spread.IsDeclined)
 	c.Bool(14, &x.isCompressed)
+	row.Int(c, 15, &x.opened)
 }
 
 func (x *partExtras) append(dst []byte) []byte {
@@ -129,7 +132,7 @@ func (f *Fields) extras(p *record.Part) error {
 	if x.isKafka {
 		p.Kafka = &record.KafkaBatch{
 			ProducerID: int64(x.producer - 1), Epoch: int16(x.epoch), Sequence: int32(x.sequence),
-			HasPredecessor: x.hasPredecessor, Principal: x.principal,
+			HasPredecessor: x.hasPredecessor, Principal: x.principal, Opened: x.opened,
 		}
 	}
 	if p.Done != nil {
@@ -287,6 +290,9 @@ func CheckParts(parts []record.Part, count uint32) error {
 // and only the sequence may make it a duplicate.
 func fitsKafkaGroup(p, first *record.Part) bool {
 	if k := first.Kafka; k.IsIdempotent() && (k.Epoch < 0 || k.Sequence < 0) {
+		return false
+	}
+	if k := first.Kafka; k.TransactionalID != "" && !k.IsIdempotent() {
 		return false
 	}
 	hasCondition := p.Conditional || p.If != nil

@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"math"
 	"slices"
 	"sync"
 
@@ -26,11 +27,16 @@ func (m *Machine) decideCommit(c *entry.GroupCommit, result *Result) Outcome {
 		}
 	}
 	if slices.Contains(verdicts, Accepted) {
-		g := m.topics.groups.get(c.Group, c.Creator)
-		g.ActiveAt = max(g.ActiveAt, c.Time)
-		m.topics.groups.put(g, result)
+		m.topics.groups.noteCommit(c.Group, c.Creator, c.Time, result)
 	}
 	return Outcome{Marks: verdicts}
+}
+
+// noteCommit makes a group active at a time, and gives it a row if it has none.
+func (gs *groups) noteCommit(name string, creator uint64, now int64, result *Result) {
+	g := gs.get(name, creator)
+	g.ActiveAt = max(g.ActiveAt, now)
+	gs.put(g, result)
 }
 
 // commitJudge returns the function that decides whether the client may commit for a partition. Its verdict Stale is about
@@ -125,12 +131,45 @@ func (gs *groups) judgeMember(c *entry.GroupCommit) Verdict {
 	return UnknownMember
 }
 
-// commitOffset creates or moves one cursor. It returns Exists if the client may not adopt the cursor, Fenced if that has an
-// exclusive owner, and StateFull if the metadata does not fit.
+// commitOffset creates or moves one cursor, unless judgeOffset refuses that.
 func (m *Machine) commitOffset(t *Topic, commit *entry.GroupCommit, o *entry.GroupOffset, result *Result) Verdict {
+	v := m.topics.judgeOffset(t, commit, o)
+	if v == Accepted {
+		m.topics.transactions.supersede(record.Consumer{Topic: t.Name, Name: commit.Group}, m.Applied)
+		m.setOffset(t, commit.Group, commit.Creator, o, result)
+	}
+	return v
+}
+
+// judgeOffset returns Exists if the client may not adopt the cursor, Fenced if that has an exclusive owner, and StateFull if
+// the metadata does not fit. It changes nothing.
+func (s *topics) judgeOffset(t *Topic, commit *entry.GroupCommit, o *entry.GroupOffset) Verdict {
+	name := record.Consumer{Topic: t.Name, Name: commit.Group}
+	c := s.consumers.Get(name)
+	switch {
+	case t.IsCopy():
+		return Mirrored
+	case len(o.Metadata) > record.MaxCommitMetadata:
+		return StateFull
+	case c == nil && !s.groups.canCharge(commit.Creator, groupUsage{bytes: len(o.Metadata)}):
+		return StateFull
+	case c == nil:
+		return s.checkSpace(usage{cursors: 1}, commit.Creator)
+	case !c.Committed.IsCreator && !o.MayAdopt:
+		return Exists
+	case c.Term != 0 && c.Epoch != o.FreeEpoch:
+		return Fenced
+	case !s.groups.canCharge(c.Creator, groupUsage{bytes: len(o.Metadata) - len(c.Committed.Metadata)}):
+		return StateFull
+	}
+	return Accepted
+}
+
+// setOffset creates or moves a group's cursor. It checks no limit.
+func (m *Machine) setOffset(t *Topic, group string, creator uint64, o *entry.GroupOffset, result *Result) {
 	s := m.topics
 	to := entry.Progress{
-		Consumer: record.Consumer{Topic: t.Name, Name: commit.Group},
+		Consumer: record.Consumer{Topic: t.Name, Name: group},
 		// Beyond the end, a native reader of the cursor would skip records that are yet to be appended.
 		Next:      min(record.Offset(max(o.Offset, 0)), t.Next),
 		Clean:     t.Keys.Clean,
@@ -140,37 +179,16 @@ func (m *Machine) commitOffset(t *Topic, commit *entry.GroupCommit, o *entry.Gro
 		to.Committed.Outside = o.Offset
 	}
 	c := s.consumers.Get(to.Consumer)
-	switch {
-	case t.IsCopy():
-		return Mirrored
-	case len(o.Metadata) > record.MaxCommitMetadata:
-		return StateFull
-	case c == nil:
-		return m.createCommitted(&to, commit.Creator, result)
-	case !c.Committed.IsCreator && !o.MayAdopt:
-		return Exists
-	case c.Term != 0 && c.Epoch != o.FreeEpoch:
-		return Fenced
-	case !s.groups.canCharge(c.Creator, groupUsage{bytes: len(o.Metadata) - len(c.Committed.Metadata)}):
-		return StateFull
+	if c == nil {
+		result.touch(s.insertConsumer(&Consumer{Progress: to, Epoch: m.Hash, Creator: creator}))
+		s.Changes++
+		return
 	}
 	to.Committed.IsCreator = c.Committed.IsCreator
 	// Idle consumers commit the same offsets every few seconds.
 	if c.Next != to.Next || c.Committed != to.Committed {
 		m.moveCommitted(&to, result)
 	}
-	return Accepted
-}
-
-func (m *Machine) createCommitted(p *entry.Progress, creator uint64, result *Result) Verdict {
-	if !m.topics.groups.canCharge(creator, groupUsage{bytes: len(p.Committed.Metadata)}) {
-		return StateFull
-	}
-	v := m.createConsumer(&entry.ConsumerChange{Progress: *p, Creator: creator}, result)
-	if v == Accepted {
-		m.topics.Changes++
-	}
-	return v
 }
 
 func (m *Machine) moveCommitted(to *entry.Progress, result *Result) {
@@ -221,6 +239,8 @@ func (s *topics) deleteGroup(d *entry.GroupDeletion, result *Result) Verdict {
 	case isExpiry && (g.ActiveAt == 0 || g.ActiveAt >= d.IdleBefore):
 		// A commit or a promotion has come between the leader's check and this entry.
 		return Stale
+	case isExpiry && d.IdleBefore != entry.AnyIdleTime && len(s.transactions.enrolments.pendingFor(d.Name, "")) > 0:
+		return Stale
 	case s.Format >= entry.Format5 && s.namesNativeCursor(d):
 		// A native call has come between the leader's check and this entry. Format 4 spares only the partitions that it has changed.
 		return Stale
@@ -231,6 +251,7 @@ func (s *topics) deleteGroup(d *entry.GroupDeletion, result *Result) Verdict {
 		}
 	}
 	for _, topic := range d.Topics {
+		s.transactions.supersede(record.Consumer{Topic: topic, Name: d.Name}, math.MaxUint64)
 		c := s.consumers.Get(record.Consumer{Topic: topic, Name: d.Name})
 		if c != nil && (!isExpiry || c.Committed.CanExpire()) {
 			s.removeConsumers([]*Consumer{c}, result)
@@ -238,6 +259,7 @@ func (s *topics) deleteGroup(d *entry.GroupDeletion, result *Result) Verdict {
 		}
 	}
 	if d.WithGroup {
+		s.transactions.unenrol(s.transactions.enrolments.pendingFor(d.Name, "")...)
 		s.groups.remove(d.Name, result)
 	}
 	return Accepted

@@ -32,18 +32,24 @@ type entryKeys struct {
 	// begins has the next offset of a partition before this entry. For a whole topic it has the sum of those, once a condition
 	// has needed it.
 	begins map[keyScope]record.Offset
-	newest map[scopedKey]record.KeyLookup // without TopicID and Next
+	newest map[scopedKey]writtenKey
+}
+
+type writtenKey struct {
+	record.KeyLookup      // without TopicID and Next
+	isOpen           bool // a transaction has written it
 }
 
 type appended struct {
 	record.Batch
 	partitionID uint64
 	wholeTopic  string // set if the topic has several partitions
+	isOpen      bool
 }
 
 // note precedes the append of a batch to t.
 func (w *entryKeys) note(t *Topic, b record.Batch) {
-	a := appended{Batch: b, partitionID: t.ID}
+	a := appended{Batch: b, partitionID: t.ID, isOpen: t.Transactions.Open.Has(b.First)}
 	if t.Config.IsPartitioned() {
 		a.wholeTopic = record.BaseTopic(t.Name)
 	}
@@ -54,7 +60,7 @@ func (w *entryKeys) note(t *Topic, b record.Batch) {
 func (w *entryKeys) update() {
 	if w.newest == nil {
 		w.begins = make(map[keyScope]record.Offset)
-		w.newest = make(map[scopedKey]record.KeyLookup)
+		w.newest = make(map[scopedKey]writtenKey)
 	}
 	for _, a := range w.pending {
 		partition := keyScope{partitionID: a.partitionID}
@@ -65,7 +71,8 @@ func (w *entryKeys) update() {
 			var rec []byte
 			rec, rest, _ = record.Cut(rest)
 			key := string(record.KeyField(rec))
-			now := record.KeyLookup{Exists: !record.IsTombstone(rec), Offset: at, Position: a.PositionOf(at), PartitionID: a.partitionID}
+			now := writtenKey{isOpen: a.isOpen}
+			now.KeyLookup = record.KeyLookup{Exists: !record.IsTombstone(rec), Offset: at, Position: a.PositionOf(at), PartitionID: a.partitionID}
 			w.newest[scopedKey{partition, key}] = now
 			if a.wholeTopic != "" {
 				w.newest[scopedKey{keyScope{wholeTopic: a.wholeTopic}, key}] = now
@@ -132,7 +139,7 @@ func (m *Machine) judgeKey(t *Topic, p *record.Part) PartOutcome {
 }
 
 // newestOfKey returns the newest record of a part's key, in t or in all partitions of its topic. isCurrent is false if that
-// depends on a lookup which has not seen those partitions up to this entry.
+// depends on a lookup which has not seen those partitions up to this entry, or on how a transaction ends.
 func (m *Machine) newestOfKey(t *Topic, p *record.Part, isWhole bool) (_ record.KeyLookup, isCurrent bool) {
 	scope := keyScope{partitionID: t.ID}
 	topicID := t.ID
@@ -148,7 +155,7 @@ func (m *Machine) newestOfKey(t *Topic, p *record.Part, isWhole bool) (_ record.
 	m.written.update()
 	if now, isWritten := m.written.newest[scopedKey{scope, string(p.FirstKey())}]; isWritten {
 		now.TopicID = topicID
-		return now, true
+		return now.KeyLookup, !now.isOpen
 	}
 	begin := m.written.beginOf(t)
 	if isWhole {

@@ -164,6 +164,9 @@ func (m *Machine) changeConsumer(change *entry.ConsumerChange, result *Result) V
 	}
 	c = s.consumers.Edit(c.Consumer)
 	result.touch(c)
+	if change.Op == entry.Rewind || change.Op == entry.TakeOver || change.Op == entry.Remove {
+		s.transactions.supersede(c.Consumer, m.Applied)
+	}
 	switch change.Op {
 	case entry.Rewind:
 		c.Next = change.Next

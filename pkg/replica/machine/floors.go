@@ -106,6 +106,8 @@ func (m *Machine) setConfig(t *Topic, c record.TopicConfig) {
 
 func (s *topics) setFloor(t *Topic, floor record.Position) {
 	defer s.reindex(t, t.FloorKey())
+	// A commit would otherwise bring only the rest of its transaction (T6).
+	floor = min(floor, max(t.StablePosition(), t.Floor))
 	t.noteCut(floor)
 	t.Floor = floor
 }

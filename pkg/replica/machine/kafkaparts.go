@@ -9,10 +9,19 @@ func (m *Machine) judgeKafka(group []record.Part) PartOutcome {
 	if t == nil {
 		return PartOutcome{Verdict: NotFound}
 	}
-	if k := group[0].Kafka; k.IsIdempotent() {
+	k := group[0].Kafka
+	if k.Opened != 0 {
+		if o := m.judgeTransactional(t, k); o.Verdict != Accepted {
+			return o
+		}
+	}
+	if k.IsIdempotent() {
 		if o := m.kafkaProducers.check(t.ID, k, recordsIn(group)); o.Verdict != Accepted {
 			return o
 		}
+	}
+	if k.Opened != 0 && !m.hasSpaceForRange(t, k) {
+		return PartOutcome{Verdict: TransactionsFull}
 	}
 	for i := range group {
 		if v := t.judgeNulls(group[i].Records); v != Accepted {

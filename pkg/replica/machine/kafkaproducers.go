@@ -77,9 +77,8 @@ type kafkaProducers struct {
 	*table.Table[kafkaProducerKey, kafkaProducer]
 	limit int
 
-	byAge  *btree.BTreeG[kafkaUse]   // by principal, and then oldest first
-	shares *btree.BTreeG[kafkaShare] // smallest first
-	rowsOf map[uint64]int            // by principal
+	byAge  *btree.BTreeG[kafkaUse] // by principal, and then oldest first
+	shares rowCounts
 }
 
 type kafkaUse struct {
@@ -87,19 +86,11 @@ type kafkaUse struct {
 	position record.Position
 }
 
-type kafkaShare struct {
-	rows      int
-	principal uint64
-}
-
 func newKafkaProducers() *kafkaProducers {
 	return &kafkaProducers{
-		Table: table.New(kafkaProducerSchema), limit: maxKafkaProducers, rowsOf: make(map[uint64]int),
+		Table: table.New(kafkaProducerSchema), limit: maxKafkaProducers, shares: newRowCounts(),
 		byAge: btree.NewG(32, func(a, b kafkaUse) bool {
 			return a.principal < b.principal || a.principal == b.principal && a.position < b.position
-		}),
-		shares: btree.NewG(32, func(a, b kafkaShare) bool {
-			return a.rows < b.rows || a.rows == b.rows && a.principal < b.principal
 		}),
 	}
 }
@@ -139,6 +130,11 @@ func (t *kafkaProducers) check(topic uint64, k *record.KafkaBatch, count uint32)
 	return PartOutcome{Verdict: Accepted}
 }
 
+// knows reports whether the table has a row for the producer of a batch in a partition.
+func (t *kafkaProducers) knows(topic uint64, k *record.KafkaBatch) bool {
+	return t.Get(kafkaProducerKey{topic, k.Principal, k.ProducerID}) != nil
+}
+
 // remember notes that a batch which check has accepted is appended to the topic now, at a position.
 func (t *kafkaProducers) remember(topic *Topic, k *record.KafkaBatch, count uint32, at record.Position) {
 	key := kafkaProducerKey{topic.ID, k.Principal, k.ProducerID}
@@ -164,27 +160,17 @@ func (t *kafkaProducers) remember(topic *Topic, k *record.KafkaBatch, count uint
 // producers harms no other.
 func (t *kafkaProducers) add(key kafkaProducerKey) {
 	if t.Len() >= t.limit {
-		largest, _ := t.shares.Max()
-		t.remove(t.oldestOf(largest.principal))
+		largest, _ := t.shares.largest()
+		t.remove(t.oldestOf(largest))
 	}
 	t.Insert(kafkaProducer{kafkaProducerKey: key})
-	t.count(key.principal, 1)
+	t.shares.add(key.principal, 1)
 }
 
 func (t *kafkaProducers) remove(p *kafkaProducer) {
 	t.Delete(p.kafkaProducerKey)
 	t.byAge.Delete(kafkaUse{p.kafkaProducerKey, p.position})
-	t.count(p.principal, -1)
-}
-
-func (t *kafkaProducers) count(principal uint64, change int) {
-	t.shares.Delete(kafkaShare{t.rowsOf[principal], principal})
-	t.rowsOf[principal] += change
-	if rows := t.rowsOf[principal]; rows > 0 {
-		t.shares.ReplaceOrInsert(kafkaShare{rows, principal})
-	} else {
-		delete(t.rowsOf, principal)
-	}
+	t.shares.add(p.principal, -1)
 }
 
 // oldestOf returns the oldest row of a principal that has rows.
@@ -208,7 +194,7 @@ func (t *kafkaProducers) now() time.Duration {
 func (t *kafkaProducers) tick(elapsed time.Duration) {
 	now := t.now() + min(elapsed, KafkaTick)
 	budget := maxKafkaExpiries
-	t.shares.Clone().Descend(func(s kafkaShare) bool {
+	t.shares.bySize.Clone().Descend(func(s rowCount) bool {
 		for range min(s.rows, budget) {
 			p := t.oldestOf(s.principal)
 			if now-p.time < kafkaProducerAge+KafkaTick {
@@ -235,6 +221,6 @@ func (t *kafkaProducers) restore(p *kafkaProducer) error {
 	if isTaken || p.window[0].count == 0 {
 		return errors.New("a Kafka producer without a batch of its own")
 	}
-	t.count(p.principal, 1)
+	t.shares.add(p.principal, 1)
 	return nil
 }

@@ -114,7 +114,9 @@ func (s *topics) canCompact(topics []manifest.Compacted) bool {
 		// The swap would claim a pass that has taken the new tombstones for values, and would restore the former age.
 		// A copy may also have got the MinHorizon of its source meanwhile.
 		missesNulls := c.NullsSince != t.Keys.Nulls.Since || c.MinHorizon < t.Keys.MinHorizon
-		return hasOtherMode || missesPins || missesNulls || !c.Follows(&t.Keys.Compaction, t.Next)
+		// An open value may still be aborted, and must not have replaced a committed one by then (T6).
+		replacesByOpen := c.Through > max(t.ReadEnd(), t.Keys.Through)
+		return hasOtherMode || missesPins || missesNulls || !c.Follows(&t.Keys.Compaction, t.Next) || replacesByOpen
 	})
 }
 

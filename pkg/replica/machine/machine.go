@@ -81,6 +81,8 @@ type Result struct {
 	Touched map[record.Consumer]struct{}
 	// TouchedGroups is Touched for Kafka's groups.
 	TouchedGroups map[string]struct{}
+	// TouchedTopics gets the ids of the partitions that a call about a transaction has changed.
+	TouchedTopics []uint64
 
 	parts []PartOutcome // its free capacity serves the next outcomes
 }
@@ -169,6 +171,8 @@ func (m *Machine) applyBatches(index uint64, data []byte, result *Result) error 
 			o = m.decideMarks(b.Marks, result)
 		case b.Offsets != nil:
 			o = m.decideCommit(b.Offsets, result)
+		case b.Call != nil:
+			o = m.decideCall(b, result)
 		case b.Copied:
 			o = m.decideCopy(b, index, result)
 		default:
@@ -196,6 +200,7 @@ func (m *Machine) applyControl(data []byte, result *Result) (Verdict, error) {
 		m.Cluster = c.Cluster // a rebuilt cluster is a different cluster
 		m.renewEpochs(result)
 		m.renewGroups(result)
+		m.forgetTransactions()
 	case c.Cluster != "" && m.Cluster == "":
 		m.Cluster = c.Cluster
 	case c.Cluster != "" && m.Cluster != c.Cluster:

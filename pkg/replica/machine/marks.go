@@ -136,6 +136,7 @@ func (m *Machine) applyMarks(verdicts []Verdict, marks []record.Mark, letter rec
 		default:
 			c.Next = mark.Offset
 			s.setCommitted(c, c.Committed.Moved())
+			s.transactions.supersede(c.Consumer, m.Applied)
 		}
 		verdicts = append(verdicts, v)
 		isChanged = isChanged || v == Accepted || v == KeyTaken

@@ -187,7 +187,8 @@ func (m *Machine) changeLink(old Link, link int, c *entry.MirrorChange, result *
 			if t.isCopyOf(link, t.Origin.ID) {
 				t = s.byID.Edit(t.ID)
 				t.Origin.Promoted = true
-				t.Origin.Until = t.Next
+				// The source may have committed the open records, which this cluster aborts. So a failback must compare them.
+				t.Origin.Until = t.ReadEnd()
 				t.AppendOnlyFrom = min(t.AppendOnlyFrom, t.Next) // this cluster names the writers of its own records
 				m.endFill(t)
 				s.promoteKeys(t, result)
@@ -382,6 +383,7 @@ func (m *Machine) startAt(t *Topic, first record.Offset) {
 		// Going back would use offsets twice, and a repeated entry would drop the records that came since.
 		return
 	}
+	m.abortAllIn(t.ID)
 	t = m.topics.byID.Edit(t.ID)
 	hadRecords := t.HasRecords() || t.HasPins()
 	was := t.FloorKey()

@@ -27,6 +27,9 @@ func (m *Machine) Rule(id uint64) manifest.Rule {
 	if m.topics == nil {
 		return manifest.Rule{Floor: m.Lowest}
 	}
+	if id == record.OutcomesTopicID { // no mirror needs an outcome whose records are all deleted
+		return manifest.Rule{Floor: max(m.topics.Outcomes.Floor(), m.Lowest)}
+	}
 	t := m.topics.byID.Get(id)
 	if t == nil {
 		return manifest.Rule{Floor: math.MaxUint64}
@@ -37,6 +40,9 @@ func (m *Machine) Rule(id uint64) manifest.Rule {
 		r = t.Rule(m.topics.frozenQueues(t))
 	}
 	r.Erased = m.topics.packs.Erasures.In(id, 0, t.Next)
+	if t.Transactions.IsUsed {
+		r.Aborted = m.topics.packs.Aborted
+	}
 	r.Keys = t.Config.Keys
 	r.KeysSince = t.Keys.Since
 	r.PinsSince = t.Keys.PinsSince
@@ -50,6 +56,9 @@ func (m *Machine) swap(s *manifest.Swap) Verdict {
 	}
 	if !m.topics.packs.Apply(s, m.term, m.Next) {
 		return Stale
+	}
+	if s.Purged > 0 {
+		m.topics.forgetPurged()
 	}
 	for i := range s.Compacted {
 		if c := &s.Compacted[i]; m.topics.byID.Get(c.Topic) != nil {

@@ -71,6 +71,9 @@ func (m *Machine) decideParts(b *entry.Batch, index uint64, result *Result) Outc
 			if p.Due != 0 {
 				m.schedule(p, t.Next, result)
 			}
+			if name := b.Transaction(from); name != (record.Transaction{}) {
+				m.openRecords(m.topics.byID.Edit(t.ID), name, p.Count, m.topics.transactions.ids.ofProducer(name.ProducerID).Owner)
+			}
 			m.accept(t, b, i, index, result)
 		}
 	}

@@ -72,8 +72,8 @@ func (t *Topic) Rule(queues jobs.Tables) manifest.Rule {
 	}}
 }
 
-// FloorLimit returns the offset up to which retention may raise the floor from lowest: the first fresh job. Without a
-// queue, all records wait for the first one.
+// FloorLimit returns the offset up to which retention may raise the floor from lowest: the first fresh job or open record.
+// Without a queue, all records wait for the first one.
 func (t *Topic) FloorLimit(queues jobs.Tables, lowest record.Offset) record.Offset {
 	if len(queues) == 0 || t.Pins.IsFilling {
 		return lowest
@@ -81,6 +81,9 @@ func (t *Topic) FloorLimit(queues jobs.Tables, lowest record.Offset) record.Offs
 	limit := t.Next
 	if t.IsCopy() && t.Origin.Config.KeepUnfinished { // above its floor, the source may still create or rewind a queue
 		limit = max(lowest, t.Origin.Lowest)
+	}
+	if t.HasOpenRecords() {
+		limit = min(limit, max(lowest, t.ReadEnd()))
 	}
 	for _, q := range queues {
 		j, _ := q.First(jobs.Fresh, lowest)

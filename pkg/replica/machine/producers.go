@@ -15,10 +15,11 @@ const maxProducers = 4096
 type Outcome struct {
 	Verdict Verdict
 	Count   uint32
-	Want    uint64        // gap: the sequence that has to come next
-	Epoch   uint32        // fenced: the current epoch
-	Parts   []PartOutcome // the outcomes of the batch's parts, if accepted, duplicate or copied
-	Marks   []Verdict     // the verdicts on the batch's marks, if it has any
+	Want    uint64            // gap: the sequence that has to come next
+	Epoch   uint32            // fenced: the current epoch
+	Parts   []PartOutcome     // the outcomes of the batch's parts, if accepted, duplicate or copied
+	Marks   []Verdict         // the verdicts on the batch's marks, if it has any
+	Call    TransactionResult // for a call about a transaction
 }
 
 // rememberedBatch is one appended batch of a producer.

@@ -3,6 +3,7 @@ package machine
 import (
 	"cmp"
 	"fmt"
+	"slices"
 
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
@@ -26,7 +27,9 @@ type section struct {
 }
 
 // sections returns the tables, by number. Topics must be enabled.
-func (m *Machine) sections() []section { return append(m.topicSections(), m.topics.groupSections()...) }
+func (m *Machine) sections() []section {
+	return slices.Concat(m.topicSections(), m.topics.groupSections(), m.topics.transactionSections())
+}
 
 func (m *Machine) topicSections() []section {
 	s := m.topics
@@ -84,6 +87,7 @@ var topicSchema = &table.Schema[uint64, Topic]{
 		row.Int(c, 15, &t.AppendOnlyFrom)
 		c.String(16, (*string)(&t.KafkaSettings))
 		row.Int(c, 17, &t.LargestPart)
+		row.Message(c, 18, &t.Transactions, (*PartitionTransactions).fields)
 	},
 }
 
@@ -155,6 +159,7 @@ func (s *topics) fields(c *row.Codec) {
 	})
 	row.Message(c, 9, &s.packs.Head, (*manifest.Head).Fields)
 	row.Int(c, 10, &s.changed)
+	row.Message(c, 11, &s.Outcomes, (*Outcomes).fields)
 }
 
 func (l *Link) fields(c *row.Codec) {

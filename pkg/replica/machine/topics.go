@@ -41,6 +41,8 @@ type Topic struct {
 	KafkaSettings  record.KafkaSettings // only partition 0 has them
 	// LargestPart is the size of the largest part that it ever got, if that is above 1 MiB. Readers reserve memory by it.
 	LargestPart uint32
+
+	Transactions PartitionTransactions
 }
 
 // HasRecords reports whether the topic keeps any record above its floor.
@@ -59,6 +61,7 @@ type Summary struct {
 	Changes    uint64 // how often a topic or a consumer was created, configured, rewound or deleted; a switch of the format counts once
 	StateBytes int    // what topics, cursors and queues may take in a checkpoint of format 2
 	JobRows    int
+	Outcomes   Outcomes
 }
 
 // deletion remembers a deleted name.
@@ -79,21 +82,23 @@ type topics struct {
 	minute  int64            // since 1970, by the timestamps in entries
 	created uint64           // how many topics clients created in that minute
 
-	consumers  *table.Table[record.Consumer, Consumer]
-	queues     queueNames
-	owners     Owners
-	links      []Link           // immutable
-	requestIDs *requestid.Table // empty before format 3
-	packs      manifest.Manifest
-	runSums    runSums
-	groups     *groups
-	changed    uint64 // with a bucket, the last entry that a restore point should have
+	consumers    *table.Table[record.Consumer, Consumer]
+	queues       queueNames
+	owners       Owners
+	links        []Link           // immutable
+	requestIDs   *requestid.Table // empty before format 3
+	packs        manifest.Manifest
+	runSums      runSums
+	groups       *groups
+	transactions *transactions
+	changed      uint64 // with a bucket, the last entry that a restore point should have
 }
 
 func newTopics() *topics {
 	return &topics{
 		byID: table.New(topicSchema), consumers: table.New(consumerSchema), requestIDs: requestid.New(),
 		ids: make(map[string]uint64), floors: NewFloorIndex(), shares: make(map[uint64]usage), groups: newGroups(),
+		transactions: newTransactions(),
 	}
 }
 
@@ -244,6 +249,8 @@ func (m *Machine) changeTopic(c *entry.TopicChange, result *Result) Verdict {
 		return m.deleteTopic(c, result)
 	case !s.holds(c.Checked):
 		return Stale
+	case c.Floor > t.StablePosition():
+		return HasOpenRecords
 	}
 	// A floor never passes the topic's end (I18).
 	to := entry.Boundary{Position: min(c.Floor, t.PositionAfter), Offset: c.First}
@@ -325,6 +332,9 @@ func (s *topics) judgeUpdate(t *Topic, c *entry.TopicChange) Verdict {
 	case setsAppendOnly && t.IsCopy() && !t.Origin.Config.AppendOnly:
 		// The source would go on sending tombstones, and records without a true writer.
 		return Mirrored
+	case setsAppendOnly && !t.Config.AppendOnly && t.HasOpenRecords():
+		// An abort would remove records from a topic that promises to keep them.
+		return HasOpenRecords
 	case setsNewest && (len(s.queues.of(t.Name)) > 0 || s.isDeadLetterTopic(t.Name)):
 		// Compaction would delete unfinished jobs, or dead letters.
 		return CompactsJobs
@@ -350,8 +360,10 @@ func (m *Machine) deleteTopic(c *entry.TopicChange, result *Result) Verdict {
 		}
 		// Consumers go by the topic's name. In a new topic of that name, their offsets would skip records.
 		s.removeConsumers(slices.Collect(s.consumersOf(t.Name)), result)
+		m.abortAllIn(t.ID)
 		s.remove(t)
 	}
+	s.transactions.unenrolTopic(c.Name)
 	if !c.IsKafka { // Kafka's users empty a topic by deleting it and writing again
 		s.blockName(c.Name, c.Time)
 	}

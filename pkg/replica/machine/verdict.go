@@ -73,6 +73,14 @@ const (
 	Rebalancing    // the group awaits its assignments
 	GroupNotEmpty  // the change needs a group without members
 	GroupsFull     // a limit of groups is reached
+
+	OldTicket           // another call about the transactional id has run since the caller's last one
+	PreviousEpoch       // the producer has lost its epoch to a timeout, or to its own call
+	NotInTransaction    // no transaction is open, it lacks the partition, or it has ended the other way
+	TransactionsFull    // a limit that all transactions share is reached
+	TransactionTooLarge // a limit of one transaction is reached
+	RefusesTransactions // the topic cannot have holes
+	HasOpenRecords      // the change must wait for the end of a transaction
 )
 
 var verdictNames = [...]string{
@@ -93,6 +101,9 @@ var verdictNames = [...]string{
 	NullKey: "null key", KeysChanged: "keys changed",
 	UnknownMember: "unknown member", OldGeneration: "old generation", InstanceFenced: "instance fenced",
 	Rebalancing: "rebalancing", GroupNotEmpty: "group not empty", GroupsFull: "groups full",
+	OldTicket: "old ticket", PreviousEpoch: "previous epoch", NotInTransaction: "not in a transaction",
+	TransactionsFull: "transactions full", TransactionTooLarge: "transaction too large",
+	RefusesTransactions: "refuses transactions", HasOpenRecords: "has open records",
 }
 
 // String returns the name that inspect commands show.

@@ -119,6 +119,7 @@ type Manifest struct {
 	Head
 	Runs     Runs
 	Erasures Erasures
+	Aborted  Aborted
 }
 
 // Head is the part of a manifest that has a fixed size.

@@ -12,6 +12,8 @@ import (
 type Rule struct {
 	Floor  record.Position // the records from here on are retained; math.MaxUint64 for a deleted topic
 	Erased Erasures
+	// Aborted records are retained as holes. They keep their offsets and positions, so that no reader takes them for a gap.
+	Aborted Aborted
 	// Pinned yields the offsets within a range that are retained below the floor, as ascending ranges that do not touch. It may be nil.
 	Pinned func(within Range) iter.Seq[Range]
 

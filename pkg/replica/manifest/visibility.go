@@ -12,7 +12,7 @@ import (
 // code that takes records from files asks this type: reads by offset and by key, backups, mirrors, packing, and the tools for
 // a stopped node. It answers five questions:
 //
-//	what does a stored batch show?        Show, ShowAll, Hides and Includes
+//	what does a stored batch show?        Show, ShowAll, Hides, Includes and IsOpen
 //	may a frame leave undecoded?          ShowsAsStored
 //	where do readers stop?                End
 //	can an offset lack a record?          AllowsHoles and IsSparse
@@ -22,12 +22,14 @@ import (
 type Visibility struct {
 	partition   Partition
 	erased      Erasures
+	aborted     Aborted
 	lastErasure uint64 // the index of the newest entry that has erased records of any topic
 	files       filesVersion
 
-	// These two are set only for a reader of older files. See InOlderFiles.
-	erasedEarlier Erasures
-	purged        *PurgedErasures
+	// These three are set only for a reader of older files. See InOlderFiles.
+	erasedEarlier  Erasures
+	abortedEarlier Aborted
+	purged         *PurgedErasures
 
 	revivedBefore record.Offset // see WithRevived
 }
@@ -42,6 +44,9 @@ type Partition struct {
 	// Through and Clean are those of Compaction.
 	Through, Clean record.Offset
 	Nulls          Nulls
+
+	HasTransactions bool // a transaction has ever enrolled it
+	Open            OpenRanges
 }
 
 // Stored returns the Partition for a pass over files, which takes whatever offsets it finds there.
@@ -49,18 +54,18 @@ func Stored(id uint64) Partition { return Partition{ID: id, Next: math.MaxUint64
 
 // Visibility returns the visibility of a partition in the files that m names, and in the log that follows them.
 func (m *Manifest) Visibility(p Partition) Visibility {
-	return Visibility{partition: p, erased: m.Erasures, lastErasure: m.Urgent, files: filesVersion{m.Last, len(m.Runs)}}
+	return Visibility{partition: p, erased: m.Erasures, aborted: m.Aborted, lastErasure: m.Urgent, files: filesVersion{m.Last, len(m.Runs)}}
 }
 
 // Visibility returns what the batches that r retains show. topic is the id of the partition that r belongs to.
 func (r *Rule) Visibility(topic uint64) Visibility {
 	p := Stored(topic)
 	p.Nulls = r.Nulls
-	return Visibility{partition: p, erased: r.Erased}
+	return Visibility{partition: p, erased: r.Erased, aborted: r.Aborted}
 }
 
 // CanShow reports whether the visibilities of m are valid for records that were read under an older manifest. They are not
-// after a purge, which removes the erased values from the files and then forgets the erasures. The reader must then read
+// after a purge, which removes erased and aborted values from the files and then forgets them. The reader must then read
 // those records again, or use InOlderFiles.
 func (m *Manifest) CanShow(older *Manifest) bool { return m.Purged == older.Purged }
 
@@ -68,14 +73,22 @@ func (m *Manifest) CanShow(older *Manifest) bool { return m.Purged == older.Purg
 // values that were purged since. purged lists the erasures that came after the older manifest and were purged too. It may be nil.
 func (v Visibility) InOlderFiles(older *Manifest, purged *PurgedErasures) Visibility {
 	v.erasedEarlier = older.Erasures
+	v.abortedEarlier = older.Aborted
 	v.purged = purged
 	return v
 }
 
-// Show changes a stored batch into what a reader sees: each erased record becomes a placeholder, and a null value may become
-// a tombstone. It does not write to the memory of b.Records, which other readers may share. Showing a batch again changes nothing.
+// Show changes a stored batch into what a reader sees: an aborted batch becomes a hole, each erased record a placeholder, and a
+// null value may become a tombstone. It does not write to the memory of b.Records, which other readers may share. Showing a batch
+// again changes nothing.
+//
+// It leaves open records as they are, since packs and mirrors need those. Any other reader stops at End.
 func (v Visibility) Show(b *record.Batch) {
 	id := v.partition.ID
+	if v.IsAborted(b.First) { // a batch is aborted whole
+		b.Records = nil
+		return
+	}
 	// Tombstones come first. An erasure keeps a tombstone, but would give a null value a placeholder, and so revive its key.
 	v.partition.Nulls.show(id, v.erased, b)
 	if len(v.erasedEarlier) > 0 {
@@ -105,10 +118,23 @@ func (v Visibility) ShowAll(batches []record.Batch) []record.Batch {
 	return batches
 }
 
-// Hides reports whether Show erases any of the offsets [from, to). If it does not, a caller may trust the times that an index
-// has for them, or copy their files unread.
+// IsAborted reports whether Show turns the record at an offset into a hole.
+func (v Visibility) IsAborted(offset record.Offset) bool {
+	return v.aborted.Has(v.partition.ID, offset) || v.abortedEarlier.Has(v.partition.ID, offset)
+}
+
+// IsOpen reports whether the record at an offset belongs to a transaction that has not ended.
+func (v Visibility) IsOpen(offset record.Offset) bool {
+	return v.partition.Open.Has(offset) && !v.IsAborted(offset) // the manifest may be newer than the partition's state
+}
+
+// Hides reports whether Show erases or drops any of the offsets [from, to). If it does not, a caller may trust the times that an
+// index has for them, or copy their files unread.
 func (v Visibility) Hides(from, to record.Offset) bool {
 	id := v.partition.ID
+	if v.aborted.Overlaps(id, from, to) || v.abortedEarlier.Overlaps(id, from, to) {
+		return true
+	}
 	if v.purged != nil && v.purged.overlap(id, from, to) {
 		return true
 	}
@@ -148,25 +174,33 @@ func (v Visibility) ShowsAsStored(f Frame, wanted Range) bool {
 }
 
 // Includes reports whether a record that an index lists exists for the reader. Indexes keep the entries of records that
-// retention has deleted, and another reader may have extended an index beyond the moment of this one.
+// are deleted, open or aborted, and another reader may have extended an index beyond the moment of this one.
+//
+// It includes the records behind an open one. A key's newest value does not depend on the order of other keys' records.
 func (v Visibility) Includes(offset record.Offset, position record.Position) bool {
-	return position >= v.partition.Floor && offset < v.partition.Next
+	isRetained := position >= v.partition.Floor && offset < v.partition.Next
+	return isRetained && !v.partition.Open.Has(offset) && !v.IsAborted(offset)
 }
 
-// End returns the offset at which readers stop and wait. Code that means where the next append goes, such as a condition or
-// a consumer's lag, uses the partition's Next instead.
-func (v Visibility) End() record.Offset { return v.partition.Next }
+// End returns the offset at which readers stop and wait, the stable offset: that of the first open record, or else the
+// partition's Next. Code that means where the next append goes, such as a condition or a consumer's lag, uses Next instead.
+func (v Visibility) End() record.Offset {
+	if first, ok := v.partition.Open.First(); ok {
+		return first.From
+	}
+	return v.partition.Next
+}
 
 // AllowsHoles reports whether offsets above the floor may lack a record. If not, a missing record there is a fault, and a
 // reader must fail instead of skipping it.
-func (v Visibility) AllowsHoles() bool { return v.partition.HasKeys }
+func (v Visibility) AllowsHoles() bool { return v.partition.HasKeys || v.partition.HasTransactions }
 
 // IsSparse reports whether the packs may simply leave out offsets, as they do once compaction has removed records. A read
 // must then make up the holes.
 func (v Visibility) IsSparse() bool { return v.partition.Through > 0 }
 
 // Version changes whenever records of the partition may have been deleted, erased, compacted or turned into tombstones.
-// An append leaves it as it is.
+// An append leaves it as it is, and so does the end of a transaction, since no reader has its records before.
 // A cache takes it before it reads: a later one could make a value look current that was erased during the read.
 func (v Visibility) Version() Version {
 	p := v.partition

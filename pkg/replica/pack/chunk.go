@@ -66,13 +66,18 @@ type filter struct {
 	decoded []byte // the records of a batch that was compressed
 }
 
-// each calls take for each stretch of b that the rule retains, with placeholders for erased records. For example, if b
+// each calls take for each stretch of b that the rule retains, with placeholders for erased records and
+// holes for aborted ones. For example, if b
 // has the offsets 10 to 19 and compaction has removed 13, take gets 10 to 12 and then 14 to 19. In a topic with keys,
 // it also splits large stretches to fit a chunk. A piece is valid only during the call.
 func (f *filter) each(b *Batch, rule *manifest.Rule, take func(*Batch)) {
 	rest := b.Records
 	at := b.First
-	if rule.Compacted != nil && b.IsHole() { // a gap serves as well from now on
+	if rule.Aborted.Has(b.Topic, b.First) {
+		// This comes before the next step. The leader may have known the abort, or not: both outputs must give the same result.
+		rest = nil
+	}
+	if rule.Compacted != nil && len(rest) == 0 { // a gap serves as well as a hole from now on
 		return
 	}
 	f.ranges = rule.Retained(f.ranges[:0], &b.Batch)

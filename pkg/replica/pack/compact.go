@@ -41,10 +41,17 @@ type Siblings struct {
 	End    record.Position // from here on, no two partitions have records with the same key
 }
 
-// FindRemoval returns what compacting these topics removes from runs[at]. runs are all those of the manifest.
+// FindRemoval is FindRemovalIn for runs without aborted records.
 func (s *Store) FindRemoval(runs manifest.Runs, at int, topics []manifest.Compacted, siblings func(topic uint64) Siblings, pace func() error) (*Removal, error) {
+	return s.FindRemovalIn(&manifest.Manifest{Runs: runs}, at, topics, siblings, pace)
+}
+
+// FindRemovalIn returns what compacting these topics removes from m.Runs[at]. No record below a topic's Through is open, so
+// each node knows the same aborts there.
+func (s *Store) FindRemovalIn(m *manifest.Manifest, at int, topics []manifest.Compacted, siblings func(topic uint64) Siblings, pace func() error) (*Removal, error) {
+	runs := m.Runs
 	removal := &Removal{offsets: make(map[uint64]*manifest.OffsetSet)}
-	c := compactor{s: s, runs: runs, at: at, pace: pace, words: maxRemovedWords, readers: make([]KeyReader, len(runs))}
+	c := compactor{s: s, runs: runs, aborted: m.Aborted, at: at, pace: pace, words: maxRemovedWords, readers: make([]KeyReader, len(runs))}
 	c.own.Open(s, &runs[at].Keys)
 	for _, topic := range topics {
 		c.Compacted = topic
@@ -89,6 +96,7 @@ type compactor struct {
 
 	s       *Store
 	runs    manifest.Runs
+	aborted manifest.Aborted // key files have their rows until a purge
 	at      int
 	own     KeyReader   // of runs[at]
 	readers []KeyReader // one for each run
@@ -112,12 +120,20 @@ func (c *compactor) rowsOf(file *KeyReader, tombstones bool) iter.Seq[*KeyRow] {
 		r := file.Seek(KeyID{Topic: c.Topic, IsTombstone: tombstones}, 0)
 		for r != nil && r.Topic == c.Topic && r.IsTombstone == tombstones {
 			c.step()
-			if !c.canGoOn() || !yield(r) {
+			if !c.canGoOn() {
+				return
+			}
+			if !c.isAborted(r) && !yield(r) {
 				return
 			}
 			r = file.Next()
 		}
 	}
+}
+
+// isAborted reports whether a row must neither replace nor delete a record (T6).
+func (c *compactor) isAborted(r *KeyRow) bool {
+	return r.Offset < c.Through && c.aborted.Has(r.Topic, r.Offset)
 }
 
 // step counts a row, and lets the task pause or end after each block.
@@ -152,7 +168,11 @@ func (c *compactor) removeReplaced() {
 // newestRow returns a key's last row below Through, from the compacted run on. Its offset is 0 if there is none.
 func (c *compactor) newestRow(id KeyID) KeyRow {
 	for i := len(c.runs) - 1; i >= c.at; i-- {
-		if row, ok := c.reader(i).Last(id, c.Through); ok {
+		row, ok := c.reader(i).Last(id, c.Through)
+		for ok && c.isAborted(&row) {
+			row, ok = c.reader(i).Last(id, row.Offset)
+		}
+		if ok {
 			return row
 		}
 	}

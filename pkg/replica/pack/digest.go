@@ -23,11 +23,19 @@ func (d *digest) add(other digest) {
 
 // addBatch adds a batch that has already passed the rule's filter. In a topic with keys it hashes each record alone.
 func (d *digest) addBatch(b *Batch, rule *manifest.Rule) {
+	piece := *b
+	if rule.Keys != record.NoKeys && rule.Aborted.Has(b.Topic, b.First) {
+		// The leader may have split the batch before its abort.
+		piece.Count = 1
+		for ; piece.First < b.Next(); piece.First, piece.Position = piece.Next(), piece.PositionAfter() {
+			d.addHash(&piece)
+		}
+		return
+	}
 	if rule.Keys == record.NoKeys || b.Count == 1 || b.IsHole() {
 		d.addHash(b)
 		return
 	}
-	piece := *b
 	piece.split(1, d.addHash)    // the two sides may have split it differently
 	if piece.First != b.Next() { // the hashes of single records do not cover the batch's count
 		d.isWrong = true

@@ -36,7 +36,7 @@ func (f *rowFilter) turnTo(r *KeyRow) {
 func (f *rowFilter) keeps(r *KeyRow, planned uint64) bool {
 	f.turnTo(r)
 	switch {
-	case f.rule.Compacted.Has(r.Offset), learnsNulls(&f.rule, r.Offset, planned, f.output):
+	case f.rule.Compacted.Has(r.Offset), f.rule.Aborted.Has(r.Topic, r.Offset), learnsNulls(&f.rule, r.Offset, planned, f.output):
 		return false
 	case r.Position >= f.rule.Floor:
 		return true

@@ -10,7 +10,7 @@ import (
 type Usage struct {
 	Topics  map[uint64]int64          // the stored bytes of each topic's retained records, with their share of the indexes and key files
 	Records map[uint64]int64          // for topics with keys, about their size before compression
-	Deleted map[manifest.Number]int64 // has each pack with any deleted or erased record, and about how much a rewrite frees
+	Deleted map[manifest.Number]int64 // has each pack with any deleted, erased or aborted record, and about how much a rewrite frees
 	// Unknown is the error of an unreadable index. Its run counts only in part.
 	Unknown error
 }
@@ -46,6 +46,7 @@ func (s *Store) Measure(runs manifest.Runs, rules manifest.Rules) *Usage {
 				break
 			}
 			rule := rules(k.Topic)
+			rule.Aborted = rule.Aborted.After(run.Packs[k.Pack].Planned)
 			count, isWhole := k.retained(rule)
 			if count > 0 && rule.KeysSince > 0 {
 				u.Records[k.Topic] += k.recordBytes()
@@ -108,7 +109,7 @@ func (s *Store) KeysCost(run *manifest.Run, rules manifest.Rules, asOf uint64) i
 		rule := rules(k.Topic)
 		removed := min(rule.Compacted.Count(k.First, k.Next), k.Count)
 		if !hasChanged {
-			hasChanged = removed > 0 || k.Position < rule.Floor && file.hasTopic(k.Topic)
+			hasChanged = removed > 0 || rule.Aborted.Overlaps(k.Topic, k.First, k.Next) || k.Position < rule.Floor && file.hasTopic(k.Topic)
 		}
 		switch {
 		case k.End <= rule.Floor:

@@ -66,7 +66,7 @@ func (p *Packer) verifySwap(ctx context.Context, v *catalog.View, req *request, 
 	t := p.newTask(ctx, v, req.isUrgent)
 	if s.Compacted != nil && inputs != nil {
 		// Each node finds the compacted records itself. A list from the leader would spread the leader's mistakes (S2).
-		removal, err := p.packs.FindRemoval(v.Runs, at, s.Compacted, p.Catalog.Siblings, t.Pace)
+		removal, err := p.packs.FindRemovalIn(&v.Manifest, at, s.Compacted, p.Catalog.Siblings, t.Pace)
 		if err != nil {
 			return err
 		}

@@ -176,6 +176,7 @@ func (l *leader) planPass(v *catalog.View, t *catalog.Topic, outdated map[string
 		return p, false
 	}
 	end, err := l.Catalog.OffsetFrom(*t, v.Packed)
+	end = min(end, t.ReadEnd()) // an open value must replace nothing, since it may be aborted (T6)
 	if _, isOutdated := outdated[t.Name]; isOutdated {
 		end = min(end, k.Due) // only what an erasure has asked for goes ahead of the voters' agreement
 	}
@@ -333,7 +334,7 @@ func (l *leader) findRemoval(v *catalog.View, run *manifest.Run, work *pack.Task
 		return new(pack.Removal), failed
 	}
 	l.keys.pass.suspects = visitors
-	return l.packs.FindRemoval(v.Runs, len(v.Runs.Between(0, run.From)), topics, l.Catalog.Siblings, work.Pace)
+	return l.packs.FindRemovalIn(&v.Manifest, len(v.Runs.Between(0, run.From)), topics, l.Catalog.Siblings, work.Pace)
 }
 
 // skipAfter notes that a task of the pass has failed. After passAttempts failures, or at once for lack of space, it

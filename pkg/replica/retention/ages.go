@@ -99,8 +99,9 @@ func (a *ages) raiseClusterFloor(ctx context.Context, floor record.Position, now
 		return
 	}
 	encode := func([]entry.Floor) []byte { return entry.SetLowest(lowest) }
+	firstOpen := a.cfg.Catalog.FirstOpenPosition()
 	if a.commit(ctx, []entry.Floor{{Position: lowest}}, encode) != nil {
-		a.last = lowest
+		a.last = min(lowest, firstOpen) // a floor that has stopped at an open record must be proposed again
 		a.cfg.Logger.Info("lowest position moved", "lowest", lowest, "was", was)
 	}
 }

@@ -48,7 +48,16 @@ func (s *starts) admitAll(by mechanism, cuts []entry.Cut) (admitted []entry.Cut,
 //
 // For example, the floor is 100, the cut asks for 150, and a reader was told to start at 120. The result is 120. But if
 // the records from 120 to 150 exceed the partition's share of the waiting bytes, the floor rises until the rest fits.
+//
+// No floor passes an open record either (T6). The state machine would stop there too, but a checked cut must not go further
+// than its check, and a transaction may end between the two.
 func (s *starts) admit(by mechanism, cut entry.Cut) record.Position {
+	if t, err := s.catalog.FindID(cut.Topic); err == nil && cut.Floor > t.StablePosition() {
+		cut.Floor = t.StablePosition()
+		if cut.Floor <= t.Floor {
+			return 0
+		}
+	}
 	s.mu.Lock()
 	last := s.decided[by][cut.Topic]
 	s.decided[by][cut.Topic] = decision{Cut: cut}

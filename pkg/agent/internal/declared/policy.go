@@ -32,6 +32,7 @@ type Replica interface {
 	Retain(limits replica.Retain)
 	TrustClock(isTrusted bool)
 	SetTopicLimits(l replica.TopicLimits)
+	SetMaxTransactionTimeout(d time.Duration)
 	CreateTopic(ctx context.Context, name string, c record.TopicConfig, creator uint64) error
 	RaiseTopic(ctx context.Context, name string, wanted record.TopicConfig) (isRaised bool, _ error)
 	UpdateTopic(ctx context.Context, name string, c record.TopicConfig, fields record.TopicFields) error
@@ -74,6 +75,7 @@ func (p *Policy) Reload(next *config.Node) {
 	p.Replica.Retain(Retain(next.Retain))
 	p.Replica.TrustClock(next.Retain.TrustClock) // after Retain, so that an age that this reload raises deletes no more
 	p.Replica.SetTopicLimits(TopicLimits(next))
+	p.Replica.SetMaxTransactionTimeout(next.Transactions.MaxTimeout)
 	wait.Wake(p.changed)
 }
 

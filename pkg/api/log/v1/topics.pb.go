@@ -659,7 +659,10 @@ type TopicOffsetsResponse struct {
 	TopicId uint64 `protobuf:"varint,4,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
 	// Only from Jobs.GetOffsets: the cluster's time, in Unix nanoseconds. Count an age back from it,
 	// so that a wrong local clock deletes nothing.
-	Now           int64 `protobuf:"varint,5,opt,name=now,proto3" json:"now,omitempty"`
+	Now int64 `protobuf:"varint,5,opt,name=now,proto3" json:"now,omitempty"`
+	// It is set while a Kafka transaction has open records here, to the offset of the first. Readers wait there, so use it in
+	// place of next for the end of a range, and for a start at the end.
+	Stable        *uint64 `protobuf:"varint,6,opt,name=stable,proto3,oneof" json:"stable,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -729,6 +732,13 @@ func (x *TopicOffsetsResponse) GetNow() int64 {
 	return 0
 }
 
+func (x *TopicOffsetsResponse) GetStable() uint64 {
+	if x != nil && x.Stable != nil {
+		return *x.Stable
+	}
+	return 0
+}
+
 type Topic struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -779,8 +789,10 @@ type Topic struct {
 	// The partition's tombstones can expire only after it gets another record.
 	TombstonesAwaitRecord bool        `protobuf:"varint,23,opt,name=tombstones_await_record,json=tombstonesAwaitRecord,proto3" json:"tombstones_await_record,omitempty"`
 	Compression           Compression `protobuf:"varint,24,opt,name=compression,proto3,enum=log.v1.Compression" json:"compression,omitempty"`
-	unknownFields         protoimpl.UnknownFields
-	sizeCache             protoimpl.SizeCache
+	// How many offsets before next wait for an open Kafka transaction. Transactions.List shows which.
+	Undecided     uint64 `protobuf:"varint,25,opt,name=undecided,proto3" json:"undecided,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Topic) Reset() {
@@ -979,6 +991,13 @@ func (x *Topic) GetCompression() Compression {
 		return x.Compression
 	}
 	return Compression_COMPRESSION_UNSPECIFIED
+}
+
+func (x *Topic) GetUndecided() uint64 {
+	if x != nil {
+		return x.Undecided
+	}
+	return 0
 }
 
 // TopicPreview says what retention by age would delete after a change, judging by the leader's
@@ -2223,15 +2242,17 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"\x13TopicOffsetsRequest\x12\x17\n" +
 	"\x04time\x18\x01 \x01(\x03H\x00R\x04time\x88\x01\x01\x12\x14\n" +
 	"\x05topic\x18\x02 \x01(\tR\x05topicB\a\n" +
-	"\x05_time\"\x99\x01\n" +
+	"\x05_time\"\xc1\x01\n" +
 	"\x14TopicOffsetsResponse\x12\x16\n" +
 	"\x06lowest\x18\x01 \x01(\x04R\x06lowest\x12\x12\n" +
 	"\x04next\x18\x02 \x01(\x04R\x04next\x12\x1c\n" +
 	"\aat_time\x18\x03 \x01(\x04H\x00R\x06atTime\x88\x01\x01\x12\x19\n" +
 	"\btopic_id\x18\x04 \x01(\x04R\atopicId\x12\x10\n" +
-	"\x03now\x18\x05 \x01(\x03R\x03nowB\n" +
+	"\x03now\x18\x05 \x01(\x03R\x03now\x12\x1b\n" +
+	"\x06stable\x18\x06 \x01(\x04H\x01R\x06stable\x88\x01\x01B\n" +
 	"\n" +
-	"\b_at_time\"\xc2\x06\n" +
+	"\b_at_timeB\t\n" +
+	"\a_stable\"\xe0\x06\n" +
 	"\x05Topic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x16\n" +
@@ -2263,7 +2284,8 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"partitions\x124\n" +
 	"\x16compaction_lag_seconds\x18\x16 \x01(\x04R\x14compactionLagSeconds\x126\n" +
 	"\x17tombstones_await_record\x18\x17 \x01(\bR\x15tombstonesAwaitRecord\x125\n" +
-	"\vcompression\x18\x18 \x01(\x0e2\x13.log.v1.CompressionR\vcompression\"\xb4\x01\n" +
+	"\vcompression\x18\x18 \x01(\x0e2\x13.log.v1.CompressionR\vcompression\x12\x1c\n" +
+	"\tundecided\x18\x19 \x01(\x04R\tundecided\"\xb4\x01\n" +
 	"\fTopicPreview\x12%\n" +
 	"\x0eretain_seconds\x18\x01 \x01(\x04R\rretainSeconds\x12\x18\n" +
 	"\arecords\x18\x02 \x01(\x04R\arecords\x12%\n" +

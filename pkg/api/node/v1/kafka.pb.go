@@ -26,7 +26,8 @@ var File_node_v1_kafka_proto protoreflect.FileDescriptor
 
 const file_node_v1_kafka_proto_rawDesc = "" +
 	"\n" +
-	"\x13node/v1/kafka.proto\x12\anode.v1\x1a\x1bnode/v1/kafka_commits.proto\x1a\x1anode/v1/kafka_groups.proto\x1a\x19node/v1/kafka_reads.proto\x1a\x1anode/v1/kafka_topics.proto2\xa8\t\n" +
+	"\x13node/v1/kafka.proto\x12\anode.v1\x1a\x1bnode/v1/kafka_commits.proto\x1a\x1anode/v1/kafka_groups.proto\x1a\x19node/v1/kafka_reads.proto\x1a\x1anode/v1/kafka_topics.proto\x1a node/v1/kafka_transactions.proto2\xd2\n" +
+	"\n" +
 	"\x05Kafka\x12V\n" +
 	"\x0fFetchPartitions\x12\x1f.node.v1.FetchPartitionsRequest\x1a .node.v1.FetchPartitionsResponse\"\x00\x12J\n" +
 	"\vListOffsets\x12\x1b.node.v1.ListOffsetsRequest\x1a\x1c.node.v1.ListOffsetsResponse\"\x00\x12S\n" +
@@ -44,39 +45,45 @@ const file_node_v1_kafka_proto_rawDesc = "" +
 	"\rCommitOffsets\x12\x1d.node.v1.CommitOffsetsRequest\x1a\x1e.node.v1.CommitOffsetsResponse\"\x00\x12M\n" +
 	"\fFetchOffsets\x12\x1c.node.v1.FetchOffsetsRequest\x1a\x1d.node.v1.FetchOffsetsResponse\"\x00\x12P\n" +
 	"\rDeleteOffsets\x12\x1d.node.v1.DeleteOffsetsRequest\x1a\x1e.node.v1.DeleteOffsetsResponse\"\x00\x12M\n" +
-	"\fDeleteGroups\x12\x1c.node.v1.DeleteGroupsRequest\x1a\x1d.node.v1.DeleteGroupsResponse\"\x00B0Z.github.com/logd-io/logd/pkg/api/node/v1;nodev1b\x06proto3"
+	"\fDeleteGroups\x12\x1c.node.v1.DeleteGroupsRequest\x1a\x1d.node.v1.DeleteGroupsResponse\"\x00\x12A\n" +
+	"\bTransact\x12\x18.node.v1.TransactRequest\x1a\x19.node.v1.TransactResponse\"\x00\x12e\n" +
+	"\x14DescribeTransactions\x12$.node.v1.DescribeTransactionsRequest\x1a%.node.v1.DescribeTransactionsResponse\"\x00B0Z.github.com/logd-io/logd/pkg/api/node/v1;nodev1b\x06proto3"
 
 var file_node_v1_kafka_proto_goTypes = []any{
-	(*FetchPartitionsRequest)(nil),    // 0: node.v1.FetchPartitionsRequest
-	(*ListOffsetsRequest)(nil),        // 1: node.v1.ListOffsetsRequest
-	(*DescribeTopicsRequest)(nil),     // 2: node.v1.DescribeTopicsRequest
-	(*ChangeTopicsRequest)(nil),       // 3: node.v1.ChangeTopicsRequest
-	(*JoinGroupRequest)(nil),          // 4: node.v1.JoinGroupRequest
-	(*SyncGroupRequest)(nil),          // 5: node.v1.SyncGroupRequest
-	(*HeartbeatRequest)(nil),          // 6: node.v1.HeartbeatRequest
-	(*ConsumerHeartbeatRequest)(nil),  // 7: node.v1.ConsumerHeartbeatRequest
-	(*LeaveGroupRequest)(nil),         // 8: node.v1.LeaveGroupRequest
-	(*DescribeGroupsRequest)(nil),     // 9: node.v1.DescribeGroupsRequest
-	(*ListGroupsRequest)(nil),         // 10: node.v1.ListGroupsRequest
-	(*CommitOffsetsRequest)(nil),      // 11: node.v1.CommitOffsetsRequest
-	(*FetchOffsetsRequest)(nil),       // 12: node.v1.FetchOffsetsRequest
-	(*DeleteOffsetsRequest)(nil),      // 13: node.v1.DeleteOffsetsRequest
-	(*DeleteGroupsRequest)(nil),       // 14: node.v1.DeleteGroupsRequest
-	(*FetchPartitionsResponse)(nil),   // 15: node.v1.FetchPartitionsResponse
-	(*ListOffsetsResponse)(nil),       // 16: node.v1.ListOffsetsResponse
-	(*DescribeTopicsResponse)(nil),    // 17: node.v1.DescribeTopicsResponse
-	(*ChangeTopicsResponse)(nil),      // 18: node.v1.ChangeTopicsResponse
-	(*JoinGroupResponse)(nil),         // 19: node.v1.JoinGroupResponse
-	(*SyncGroupResponse)(nil),         // 20: node.v1.SyncGroupResponse
-	(*HeartbeatResponse)(nil),         // 21: node.v1.HeartbeatResponse
-	(*ConsumerHeartbeatResponse)(nil), // 22: node.v1.ConsumerHeartbeatResponse
-	(*LeaveGroupResponse)(nil),        // 23: node.v1.LeaveGroupResponse
-	(*DescribeGroupsResponse)(nil),    // 24: node.v1.DescribeGroupsResponse
-	(*ListGroupsResponse)(nil),        // 25: node.v1.ListGroupsResponse
-	(*CommitOffsetsResponse)(nil),     // 26: node.v1.CommitOffsetsResponse
-	(*FetchOffsetsResponse)(nil),      // 27: node.v1.FetchOffsetsResponse
-	(*DeleteOffsetsResponse)(nil),     // 28: node.v1.DeleteOffsetsResponse
-	(*DeleteGroupsResponse)(nil),      // 29: node.v1.DeleteGroupsResponse
+	(*FetchPartitionsRequest)(nil),       // 0: node.v1.FetchPartitionsRequest
+	(*ListOffsetsRequest)(nil),           // 1: node.v1.ListOffsetsRequest
+	(*DescribeTopicsRequest)(nil),        // 2: node.v1.DescribeTopicsRequest
+	(*ChangeTopicsRequest)(nil),          // 3: node.v1.ChangeTopicsRequest
+	(*JoinGroupRequest)(nil),             // 4: node.v1.JoinGroupRequest
+	(*SyncGroupRequest)(nil),             // 5: node.v1.SyncGroupRequest
+	(*HeartbeatRequest)(nil),             // 6: node.v1.HeartbeatRequest
+	(*ConsumerHeartbeatRequest)(nil),     // 7: node.v1.ConsumerHeartbeatRequest
+	(*LeaveGroupRequest)(nil),            // 8: node.v1.LeaveGroupRequest
+	(*DescribeGroupsRequest)(nil),        // 9: node.v1.DescribeGroupsRequest
+	(*ListGroupsRequest)(nil),            // 10: node.v1.ListGroupsRequest
+	(*CommitOffsetsRequest)(nil),         // 11: node.v1.CommitOffsetsRequest
+	(*FetchOffsetsRequest)(nil),          // 12: node.v1.FetchOffsetsRequest
+	(*DeleteOffsetsRequest)(nil),         // 13: node.v1.DeleteOffsetsRequest
+	(*DeleteGroupsRequest)(nil),          // 14: node.v1.DeleteGroupsRequest
+	(*TransactRequest)(nil),              // 15: node.v1.TransactRequest
+	(*DescribeTransactionsRequest)(nil),  // 16: node.v1.DescribeTransactionsRequest
+	(*FetchPartitionsResponse)(nil),      // 17: node.v1.FetchPartitionsResponse
+	(*ListOffsetsResponse)(nil),          // 18: node.v1.ListOffsetsResponse
+	(*DescribeTopicsResponse)(nil),       // 19: node.v1.DescribeTopicsResponse
+	(*ChangeTopicsResponse)(nil),         // 20: node.v1.ChangeTopicsResponse
+	(*JoinGroupResponse)(nil),            // 21: node.v1.JoinGroupResponse
+	(*SyncGroupResponse)(nil),            // 22: node.v1.SyncGroupResponse
+	(*HeartbeatResponse)(nil),            // 23: node.v1.HeartbeatResponse
+	(*ConsumerHeartbeatResponse)(nil),    // 24: node.v1.ConsumerHeartbeatResponse
+	(*LeaveGroupResponse)(nil),           // 25: node.v1.LeaveGroupResponse
+	(*DescribeGroupsResponse)(nil),       // 26: node.v1.DescribeGroupsResponse
+	(*ListGroupsResponse)(nil),           // 27: node.v1.ListGroupsResponse
+	(*CommitOffsetsResponse)(nil),        // 28: node.v1.CommitOffsetsResponse
+	(*FetchOffsetsResponse)(nil),         // 29: node.v1.FetchOffsetsResponse
+	(*DeleteOffsetsResponse)(nil),        // 30: node.v1.DeleteOffsetsResponse
+	(*DeleteGroupsResponse)(nil),         // 31: node.v1.DeleteGroupsResponse
+	(*TransactResponse)(nil),             // 32: node.v1.TransactResponse
+	(*DescribeTransactionsResponse)(nil), // 33: node.v1.DescribeTransactionsResponse
 }
 var file_node_v1_kafka_proto_depIdxs = []int32{
 	0,  // 0: node.v1.Kafka.FetchPartitions:input_type -> node.v1.FetchPartitionsRequest
@@ -94,23 +101,27 @@ var file_node_v1_kafka_proto_depIdxs = []int32{
 	12, // 12: node.v1.Kafka.FetchOffsets:input_type -> node.v1.FetchOffsetsRequest
 	13, // 13: node.v1.Kafka.DeleteOffsets:input_type -> node.v1.DeleteOffsetsRequest
 	14, // 14: node.v1.Kafka.DeleteGroups:input_type -> node.v1.DeleteGroupsRequest
-	15, // 15: node.v1.Kafka.FetchPartitions:output_type -> node.v1.FetchPartitionsResponse
-	16, // 16: node.v1.Kafka.ListOffsets:output_type -> node.v1.ListOffsetsResponse
-	17, // 17: node.v1.Kafka.DescribeTopics:output_type -> node.v1.DescribeTopicsResponse
-	18, // 18: node.v1.Kafka.ChangeTopics:output_type -> node.v1.ChangeTopicsResponse
-	19, // 19: node.v1.Kafka.JoinGroup:output_type -> node.v1.JoinGroupResponse
-	20, // 20: node.v1.Kafka.SyncGroup:output_type -> node.v1.SyncGroupResponse
-	21, // 21: node.v1.Kafka.Heartbeat:output_type -> node.v1.HeartbeatResponse
-	22, // 22: node.v1.Kafka.ConsumerHeartbeat:output_type -> node.v1.ConsumerHeartbeatResponse
-	23, // 23: node.v1.Kafka.LeaveGroup:output_type -> node.v1.LeaveGroupResponse
-	24, // 24: node.v1.Kafka.DescribeGroups:output_type -> node.v1.DescribeGroupsResponse
-	25, // 25: node.v1.Kafka.ListGroups:output_type -> node.v1.ListGroupsResponse
-	26, // 26: node.v1.Kafka.CommitOffsets:output_type -> node.v1.CommitOffsetsResponse
-	27, // 27: node.v1.Kafka.FetchOffsets:output_type -> node.v1.FetchOffsetsResponse
-	28, // 28: node.v1.Kafka.DeleteOffsets:output_type -> node.v1.DeleteOffsetsResponse
-	29, // 29: node.v1.Kafka.DeleteGroups:output_type -> node.v1.DeleteGroupsResponse
-	15, // [15:30] is the sub-list for method output_type
-	0,  // [0:15] is the sub-list for method input_type
+	15, // 15: node.v1.Kafka.Transact:input_type -> node.v1.TransactRequest
+	16, // 16: node.v1.Kafka.DescribeTransactions:input_type -> node.v1.DescribeTransactionsRequest
+	17, // 17: node.v1.Kafka.FetchPartitions:output_type -> node.v1.FetchPartitionsResponse
+	18, // 18: node.v1.Kafka.ListOffsets:output_type -> node.v1.ListOffsetsResponse
+	19, // 19: node.v1.Kafka.DescribeTopics:output_type -> node.v1.DescribeTopicsResponse
+	20, // 20: node.v1.Kafka.ChangeTopics:output_type -> node.v1.ChangeTopicsResponse
+	21, // 21: node.v1.Kafka.JoinGroup:output_type -> node.v1.JoinGroupResponse
+	22, // 22: node.v1.Kafka.SyncGroup:output_type -> node.v1.SyncGroupResponse
+	23, // 23: node.v1.Kafka.Heartbeat:output_type -> node.v1.HeartbeatResponse
+	24, // 24: node.v1.Kafka.ConsumerHeartbeat:output_type -> node.v1.ConsumerHeartbeatResponse
+	25, // 25: node.v1.Kafka.LeaveGroup:output_type -> node.v1.LeaveGroupResponse
+	26, // 26: node.v1.Kafka.DescribeGroups:output_type -> node.v1.DescribeGroupsResponse
+	27, // 27: node.v1.Kafka.ListGroups:output_type -> node.v1.ListGroupsResponse
+	28, // 28: node.v1.Kafka.CommitOffsets:output_type -> node.v1.CommitOffsetsResponse
+	29, // 29: node.v1.Kafka.FetchOffsets:output_type -> node.v1.FetchOffsetsResponse
+	30, // 30: node.v1.Kafka.DeleteOffsets:output_type -> node.v1.DeleteOffsetsResponse
+	31, // 31: node.v1.Kafka.DeleteGroups:output_type -> node.v1.DeleteGroupsResponse
+	32, // 32: node.v1.Kafka.Transact:output_type -> node.v1.TransactResponse
+	33, // 33: node.v1.Kafka.DescribeTransactions:output_type -> node.v1.DescribeTransactionsResponse
+	17, // [17:34] is the sub-list for method output_type
+	0,  // [0:17] is the sub-list for method input_type
 	0,  // [0:0] is the sub-list for extension type_name
 	0,  // [0:0] is the sub-list for extension extendee
 	0,  // [0:0] is the sub-list for field type_name
@@ -125,6 +136,7 @@ func file_node_v1_kafka_proto_init() {
 	file_node_v1_kafka_groups_proto_init()
 	file_node_v1_kafka_reads_proto_init()
 	file_node_v1_kafka_topics_proto_init()
+	file_node_v1_kafka_transactions_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -287,7 +287,9 @@ type FetchOffsetsRequest struct {
 	// With all: the last offset of the previous response.
 	After *GroupOffset `protobuf:"bytes,4,opt,name=after,proto3" json:"after,omitempty"`
 	// If it is set, a group of the type consumer must have this member.
-	MemberId      []byte `protobuf:"bytes,5,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
+	MemberId []byte `protobuf:"bytes,5,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
+	// It refuses each partition for which an open transaction has an offset.
+	RequireStable bool `protobuf:"varint,6,opt,name=require_stable,json=requireStable,proto3" json:"require_stable,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -355,6 +357,13 @@ func (x *FetchOffsetsRequest) GetMemberId() []byte {
 		return x.MemberId
 	}
 	return nil
+}
+
+func (x *FetchOffsetsRequest) GetRequireStable() bool {
+	if x != nil {
+		return x.RequireStable
+	}
+	return false
 }
 
 type FetchOffsetsResponse struct {
@@ -646,7 +655,7 @@ const file_node_v1_kafka_commits_proto_rawDesc = "" +
 	"\aoffsets\x18\x05 \x03(\v2\x14.node.v1.GroupOffsetR\aoffsets\"v\n" +
 	"\x15CommitOffsetsResponse\x12)\n" +
 	"\x05error\x18\x01 \x01(\v2\x13.node.v1.KafkaErrorR\x05error\x122\n" +
-	"\brefusals\x18\x02 \x03(\v2\x16.node.v1.OffsetRefusalR\brefusals\"\xbc\x01\n" +
+	"\brefusals\x18\x02 \x03(\v2\x16.node.v1.OffsetRefusalR\brefusals\"\xe3\x01\n" +
 	"\x13FetchOffsetsRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\fR\x05group\x124\n" +
 	"\n" +
@@ -654,7 +663,8 @@ const file_node_v1_kafka_commits_proto_rawDesc = "" +
 	"partitions\x12\x10\n" +
 	"\x03all\x18\x03 \x01(\bR\x03all\x12*\n" +
 	"\x05after\x18\x04 \x01(\v2\x14.node.v1.GroupOffsetR\x05after\x12\x1b\n" +
-	"\tmember_id\x18\x05 \x01(\fR\bmemberId\"\xb9\x01\n" +
+	"\tmember_id\x18\x05 \x01(\fR\bmemberId\x12%\n" +
+	"\x0erequire_stable\x18\x06 \x01(\bR\rrequireStable\"\xb9\x01\n" +
 	"\x14FetchOffsetsResponse\x12)\n" +
 	"\x05error\x18\x01 \x01(\v2\x13.node.v1.KafkaErrorR\x05error\x122\n" +
 	"\brefusals\x18\x02 \x03(\v2\x16.node.v1.OffsetRefusalR\brefusals\x12.\n" +

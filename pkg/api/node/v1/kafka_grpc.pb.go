@@ -21,21 +21,23 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Kafka_FetchPartitions_FullMethodName   = "/node.v1.Kafka/FetchPartitions"
-	Kafka_ListOffsets_FullMethodName       = "/node.v1.Kafka/ListOffsets"
-	Kafka_DescribeTopics_FullMethodName    = "/node.v1.Kafka/DescribeTopics"
-	Kafka_ChangeTopics_FullMethodName      = "/node.v1.Kafka/ChangeTopics"
-	Kafka_JoinGroup_FullMethodName         = "/node.v1.Kafka/JoinGroup"
-	Kafka_SyncGroup_FullMethodName         = "/node.v1.Kafka/SyncGroup"
-	Kafka_Heartbeat_FullMethodName         = "/node.v1.Kafka/Heartbeat"
-	Kafka_ConsumerHeartbeat_FullMethodName = "/node.v1.Kafka/ConsumerHeartbeat"
-	Kafka_LeaveGroup_FullMethodName        = "/node.v1.Kafka/LeaveGroup"
-	Kafka_DescribeGroups_FullMethodName    = "/node.v1.Kafka/DescribeGroups"
-	Kafka_ListGroups_FullMethodName        = "/node.v1.Kafka/ListGroups"
-	Kafka_CommitOffsets_FullMethodName     = "/node.v1.Kafka/CommitOffsets"
-	Kafka_FetchOffsets_FullMethodName      = "/node.v1.Kafka/FetchOffsets"
-	Kafka_DeleteOffsets_FullMethodName     = "/node.v1.Kafka/DeleteOffsets"
-	Kafka_DeleteGroups_FullMethodName      = "/node.v1.Kafka/DeleteGroups"
+	Kafka_FetchPartitions_FullMethodName      = "/node.v1.Kafka/FetchPartitions"
+	Kafka_ListOffsets_FullMethodName          = "/node.v1.Kafka/ListOffsets"
+	Kafka_DescribeTopics_FullMethodName       = "/node.v1.Kafka/DescribeTopics"
+	Kafka_ChangeTopics_FullMethodName         = "/node.v1.Kafka/ChangeTopics"
+	Kafka_JoinGroup_FullMethodName            = "/node.v1.Kafka/JoinGroup"
+	Kafka_SyncGroup_FullMethodName            = "/node.v1.Kafka/SyncGroup"
+	Kafka_Heartbeat_FullMethodName            = "/node.v1.Kafka/Heartbeat"
+	Kafka_ConsumerHeartbeat_FullMethodName    = "/node.v1.Kafka/ConsumerHeartbeat"
+	Kafka_LeaveGroup_FullMethodName           = "/node.v1.Kafka/LeaveGroup"
+	Kafka_DescribeGroups_FullMethodName       = "/node.v1.Kafka/DescribeGroups"
+	Kafka_ListGroups_FullMethodName           = "/node.v1.Kafka/ListGroups"
+	Kafka_CommitOffsets_FullMethodName        = "/node.v1.Kafka/CommitOffsets"
+	Kafka_FetchOffsets_FullMethodName         = "/node.v1.Kafka/FetchOffsets"
+	Kafka_DeleteOffsets_FullMethodName        = "/node.v1.Kafka/DeleteOffsets"
+	Kafka_DeleteGroups_FullMethodName         = "/node.v1.Kafka/DeleteGroups"
+	Kafka_Transact_FullMethodName             = "/node.v1.Kafka/Transact"
+	Kafka_DescribeTransactions_FullMethodName = "/node.v1.Kafka/DescribeTransactions"
 )
 
 // KafkaClient is the client API for Kafka service.
@@ -72,6 +74,10 @@ type KafkaClient interface {
 	DeleteOffsets(ctx context.Context, in *DeleteOffsetsRequest, opts ...grpc.CallOption) (*DeleteOffsetsResponse, error)
 	// DeleteGroups deletes empty groups with their own cursors.
 	DeleteGroups(ctx context.Context, in *DeleteGroupsRequest, opts ...grpc.CallOption) (*DeleteGroupsResponse, error)
+	// Transact makes one call of a transactional producer.
+	Transact(ctx context.Context, in *TransactRequest, opts ...grpc.CallOption) (*TransactResponse, error)
+	// DescribeTransactions describes transactional ids, or the producers with open records. It is linearizable.
+	DescribeTransactions(ctx context.Context, in *DescribeTransactionsRequest, opts ...grpc.CallOption) (*DescribeTransactionsResponse, error)
 }
 
 type kafkaClient struct {
@@ -232,6 +238,26 @@ func (c *kafkaClient) DeleteGroups(ctx context.Context, in *DeleteGroupsRequest,
 	return out, nil
 }
 
+func (c *kafkaClient) Transact(ctx context.Context, in *TransactRequest, opts ...grpc.CallOption) (*TransactResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(TransactResponse)
+	err := c.cc.Invoke(ctx, Kafka_Transact_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *kafkaClient) DescribeTransactions(ctx context.Context, in *DescribeTransactionsRequest, opts ...grpc.CallOption) (*DescribeTransactionsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DescribeTransactionsResponse)
+	err := c.cc.Invoke(ctx, Kafka_DescribeTransactions_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // KafkaServer is the server API for Kafka service.
 // All implementations must embed UnimplementedKafkaServer
 // for forward compatibility.
@@ -266,6 +292,10 @@ type KafkaServer interface {
 	DeleteOffsets(context.Context, *DeleteOffsetsRequest) (*DeleteOffsetsResponse, error)
 	// DeleteGroups deletes empty groups with their own cursors.
 	DeleteGroups(context.Context, *DeleteGroupsRequest) (*DeleteGroupsResponse, error)
+	// Transact makes one call of a transactional producer.
+	Transact(context.Context, *TransactRequest) (*TransactResponse, error)
+	// DescribeTransactions describes transactional ids, or the producers with open records. It is linearizable.
+	DescribeTransactions(context.Context, *DescribeTransactionsRequest) (*DescribeTransactionsResponse, error)
 	mustEmbedUnimplementedKafkaServer()
 }
 
@@ -320,6 +350,12 @@ func (UnimplementedKafkaServer) DeleteOffsets(context.Context, *DeleteOffsetsReq
 }
 func (UnimplementedKafkaServer) DeleteGroups(context.Context, *DeleteGroupsRequest) (*DeleteGroupsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DeleteGroups not implemented")
+}
+func (UnimplementedKafkaServer) Transact(context.Context, *TransactRequest) (*TransactResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Transact not implemented")
+}
+func (UnimplementedKafkaServer) DescribeTransactions(context.Context, *DescribeTransactionsRequest) (*DescribeTransactionsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method DescribeTransactions not implemented")
 }
 func (UnimplementedKafkaServer) mustEmbedUnimplementedKafkaServer() {}
 func (UnimplementedKafkaServer) testEmbeddedByValue()               {}
@@ -612,6 +648,42 @@ func _Kafka_DeleteGroups_Handler(srv interface{}, ctx context.Context, dec func(
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Kafka_Transact_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(TransactRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KafkaServer).Transact(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Kafka_Transact_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KafkaServer).Transact(ctx, req.(*TransactRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Kafka_DescribeTransactions_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DescribeTransactionsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KafkaServer).DescribeTransactions(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Kafka_DescribeTransactions_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KafkaServer).DescribeTransactions(ctx, req.(*DescribeTransactionsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Kafka_ServiceDesc is the grpc.ServiceDesc for Kafka service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -678,6 +750,14 @@ var Kafka_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "DeleteGroups",
 			Handler:    _Kafka_DeleteGroups_Handler,
+		},
+		{
+			MethodName: "Transact",
+			Handler:    _Kafka_Transact_Handler,
+		},
+		{
+			MethodName: "DescribeTransactions",
+			Handler:    _Kafka_DescribeTransactions_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

@@ -348,8 +348,10 @@ func (x *OffsetSearch) GetSearchedBelow() uint64 {
 type ListOffsetsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The names as the client gave them.
-	Topics        [][]byte                        `protobuf:"bytes,1,rep,name=topics,proto3" json:"topics,omitempty"`
-	Partitions    []*ListOffsetsRequest_Partition `protobuf:"bytes,2,rep,name=partitions,proto3" json:"partitions,omitempty"`
+	Topics     [][]byte                        `protobuf:"bytes,1,rep,name=topics,proto3" json:"topics,omitempty"`
+	Partitions []*ListOffsetsRequest_Partition `protobuf:"bytes,2,rep,name=partitions,proto3" json:"partitions,omitempty"`
+	// A partition ends at its first open record, instead of its next offset.
+	ReadCommitted bool `protobuf:"varint,3,opt,name=read_committed,json=readCommitted,proto3" json:"read_committed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -396,6 +398,13 @@ func (x *ListOffsetsRequest) GetPartitions() []*ListOffsetsRequest_Partition {
 		return x.Partitions
 	}
 	return nil
+}
+
+func (x *ListOffsetsRequest) GetReadCommitted() bool {
+	if x != nil {
+		return x.ReadCommitted
+	}
+	return false
 }
 
 type ListOffsetsResponse struct {
@@ -530,7 +539,9 @@ type FetchPartitionsResponse_Partition struct {
 	// How many bytes of records belong to this partition.
 	Size uint32 `protobuf:"varint,4,opt,name=size,proto3" json:"size,omitempty"`
 	// The offset for which a client asks after these records, if there are any.
-	AfterRecords  uint64 `protobuf:"varint,5,opt,name=after_records,json=afterRecords,proto3" json:"after_records,omitempty"`
+	AfterRecords uint64 `protobuf:"varint,5,opt,name=after_records,json=afterRecords,proto3" json:"after_records,omitempty"`
+	// How many offsets before next the first open record lies, at which readers wait.
+	Undecided     uint64 `protobuf:"varint,6,opt,name=undecided,proto3" json:"undecided,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -596,6 +607,13 @@ func (x *FetchPartitionsResponse_Partition) GetSize() uint32 {
 func (x *FetchPartitionsResponse_Partition) GetAfterRecords() uint64 {
 	if x != nil {
 		return x.AfterRecords
+	}
+	return 0
+}
+
+func (x *FetchPartitionsResponse_Partition) GetUndecided() uint64 {
+	if x != nil {
+		return x.Undecided
 	}
 	return 0
 }
@@ -748,7 +766,7 @@ const file_node_v1_kafka_reads_proto_rawDesc = "" +
 	"\x05topic\x18\x01 \x01(\rR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12\x16\n" +
 	"\x06offset\x18\x03 \x01(\x03R\x06offset\x12\x1b\n" +
-	"\tmax_bytes\x18\x04 \x01(\rR\bmaxBytes\"\xe5\x03\n" +
+	"\tmax_bytes\x18\x04 \x01(\rR\bmaxBytes\"\x83\x04\n" +
 	"\x17FetchPartitionsResponse\x12\x18\n" +
 	"\arecords\x18\x01 \x01(\fR\arecords\x12J\n" +
 	"\n" +
@@ -760,25 +778,27 @@ const file_node_v1_kafka_reads_proto_rawDesc = "" +
 	"\x0fneeded_capacity\x18\x06 \x01(\rR\x0eneededCapacity\x12\"\n" +
 	"\n" +
 	"next_first\x18\a \x01(\rH\x00R\tnextFirst\x88\x01\x01\x12\x18\n" +
-	"\achanges\x18\b \x01(\x04R\achanges\x1a\x9b\x01\n" +
+	"\achanges\x18\b \x01(\x04R\achanges\x1a\xb9\x01\n" +
 	"\tPartition\x12)\n" +
 	"\x05error\x18\x01 \x01(\v2\x13.node.v1.KafkaErrorR\x05error\x12\x12\n" +
 	"\x04next\x18\x02 \x01(\x04R\x04next\x12\x16\n" +
 	"\x06lowest\x18\x03 \x01(\x04R\x06lowest\x12\x12\n" +
 	"\x04size\x18\x04 \x01(\rR\x04size\x12#\n" +
-	"\rafter_records\x18\x05 \x01(\x04R\fafterRecordsB\r\n" +
+	"\rafter_records\x18\x05 \x01(\x04R\fafterRecords\x12\x1c\n" +
+	"\tundecided\x18\x06 \x01(\x04R\tundecidedB\r\n" +
 	"\v_next_first\"\xab\x01\n" +
 	"\fOffsetSearch\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x03R\x06offset\x12\x1c\n" +
 	"\ttimestamp\x18\x02 \x01(\x03R\ttimestamp\x12#\n" +
 	"\ris_unfinished\x18\x03 \x01(\bR\fisUnfinished\x12\x19\n" +
 	"\btopic_id\x18\x04 \x01(\x04R\atopicId\x12%\n" +
-	"\x0esearched_below\x18\x05 \x01(\x04R\rsearchedBelow\"\x82\x02\n" +
+	"\x0esearched_below\x18\x05 \x01(\x04R\rsearchedBelow\"\xa9\x02\n" +
 	"\x12ListOffsetsRequest\x12\x16\n" +
 	"\x06topics\x18\x01 \x03(\fR\x06topics\x12E\n" +
 	"\n" +
 	"partitions\x18\x02 \x03(\v2%.node.v1.ListOffsetsRequest.PartitionR\n" +
-	"partitions\x1a\x8c\x01\n" +
+	"partitions\x12%\n" +
+	"\x0eread_committed\x18\x03 \x01(\bR\rreadCommitted\x1a\x8c\x01\n" +
 	"\tPartition\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\rR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12\x1c\n" +

@@ -276,9 +276,11 @@ type KafkaBatch struct {
 	// The size of the batch as the client sent it, for the topic's max.message.bytes. 0: unknown.
 	SentBytes uint32 `protobuf:"varint,5,opt,name=sent_bytes,json=sentBytes,proto3" json:"sent_bytes,omitempty"`
 	// The client has compressed the batch, so the topic's max.decompressed.message.bytes applies.
-	Compressed    bool `protobuf:"varint,6,opt,name=compressed,proto3" json:"compressed,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Compressed bool `protobuf:"varint,6,opt,name=compressed,proto3" json:"compressed,omitempty"`
+	// It is set if the batch belongs to a transaction.
+	TransactionalId []byte `protobuf:"bytes,7,opt,name=transactional_id,json=transactionalId,proto3" json:"transactional_id,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *KafkaBatch) Reset() {
@@ -351,6 +353,13 @@ func (x *KafkaBatch) GetCompressed() bool {
 		return x.Compressed
 	}
 	return false
+}
+
+func (x *KafkaBatch) GetTransactionalId() []byte {
+	if x != nil {
+		return x.TransactionalId
+	}
+	return nil
 }
 
 // PartResult is the outcome of a part.
@@ -1481,7 +1490,10 @@ type FetchResponse struct {
 	// Where the stream continues after those. Empty: where it continued before.
 	Bookmark string `protobuf:"bytes,9,opt,name=bookmark,proto3" json:"bookmark,omitempty"`
 	// The client's range is complete.
-	IsEnd         bool `protobuf:"varint,10,opt,name=is_end,json=isEnd,proto3" json:"is_end,omitempty"`
+	IsEnd bool `protobuf:"varint,10,opt,name=is_end,json=isEnd,proto3" json:"is_end,omitempty"`
+	// With clean_offset: the position after the outcome of the partition's last transaction. The session of a client that gets
+	// any of these records must reach it.
+	DecidedAt     uint64 `protobuf:"varint,11,opt,name=decided_at,json=decidedAt,proto3" json:"decided_at,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1584,6 +1596,13 @@ func (x *FetchResponse) GetIsEnd() bool {
 		return x.IsEnd
 	}
 	return false
+}
+
+func (x *FetchResponse) GetDecidedAt() uint64 {
+	if x != nil {
+		return x.DecidedAt
+	}
+	return 0
 }
 
 type Batch struct {
@@ -2352,8 +2371,10 @@ type OffsetsResponse struct {
 	Visible uint64                 `protobuf:"varint,2,opt,name=visible,proto3" json:"visible,omitempty"`
 	AtTime  *uint64                `protobuf:"varint,3,opt,name=at_time,json=atTime,proto3,oneof" json:"at_time,omitempty"`
 	// The offset that the topic's next record gets. Unset: it equals visible.
-	Next          *uint64 `protobuf:"varint,4,opt,name=next,proto3,oneof" json:"next,omitempty"`
-	TopicId       uint64  `protobuf:"varint,5,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	Next    *uint64 `protobuf:"varint,4,opt,name=next,proto3,oneof" json:"next,omitempty"`
+	TopicId uint64  `protobuf:"varint,5,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	// As in log.v1.TopicOffsetsResponse.
+	Stable        *uint64 `protobuf:"varint,6,opt,name=stable,proto3,oneof" json:"stable,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2419,6 +2440,13 @@ func (x *OffsetsResponse) GetNext() uint64 {
 func (x *OffsetsResponse) GetTopicId() uint64 {
 	if x != nil {
 		return x.TopicId
+	}
+	return 0
+}
+
+func (x *OffsetsResponse) GetStable() uint64 {
+	if x != nil && x.Stable != nil {
+		return *x.Stable
 	}
 	return 0
 }
@@ -5143,7 +5171,7 @@ const file_node_v1_node_proto_rawDesc = "" +
 	" \x01(\v2\x13.node.v1.KafkaBatchR\x05kafkaB\x12\n" +
 	"\x10_expected_offsetB\f\n" +
 	"\n" +
-	"_condition\"\xc7\x01\n" +
+	"_condition\"\xf2\x01\n" +
 	"\n" +
 	"KafkaBatch\x12\x1f\n" +
 	"\vproducer_id\x18\x01 \x01(\x03R\n" +
@@ -5155,7 +5183,8 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"sent_bytes\x18\x05 \x01(\rR\tsentBytes\x12\x1e\n" +
 	"\n" +
 	"compressed\x18\x06 \x01(\bR\n" +
-	"compressed\"\xce\x01\n" +
+	"compressed\x12)\n" +
+	"\x10transactional_id\x18\a \x01(\fR\x0ftransactionalId\"\xce\x01\n" +
 	"\n" +
 	"PartResult\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\x14\n" +
@@ -5239,7 +5268,7 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"with_holes\x18\v \x01(\bR\twithHoles\x12#\n" +
 	"\rwhole_request\x18\f \x01(\fR\fwholeRequest\x12\x1a\n" +
 	"\bbookmark\x18\r \x01(\tR\bbookmark\x12'\n" +
-	"\x0fwith_compressed\x18\x0e \x01(\bR\x0ewithCompressed\"\xdc\x02\n" +
+	"\x0fwith_compressed\x18\x0e \x01(\bR\x0ewithCompressed\"\xfb\x02\n" +
 	"\rFetchResponse\x12(\n" +
 	"\abatches\x18\x01 \x03(\v2\x0e.node.v1.BatchR\abatches\x12\x18\n" +
 	"\avisible\x18\x02 \x01(\x04R\avisible\x12\x16\n" +
@@ -5252,7 +5281,9 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\tresponses\x18\b \x01(\fH\x01R\tresponses\x88\x01\x01\x12\x1a\n" +
 	"\bbookmark\x18\t \x01(\tR\bbookmark\x12\x15\n" +
 	"\x06is_end\x18\n" +
-	" \x01(\bR\x05isEndB\x0f\n" +
+	" \x01(\bR\x05isEnd\x12\x1d\n" +
+	"\n" +
+	"decided_at\x18\v \x01(\x04R\tdecidedAtB\x0f\n" +
 	"\r_clean_offsetB\f\n" +
 	"\n" +
 	"_responses\"\xe9\x01\n" +
@@ -5328,16 +5359,18 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\x04time\x18\x01 \x01(\x03H\x00R\x04time\x88\x01\x01\x12\x1c\n" +
 	"\tpositions\x18\x02 \x01(\bR\tpositions\x12\x14\n" +
 	"\x05topic\x18\x03 \x01(\tR\x05topicB\a\n" +
-	"\x05_time\"\xaa\x01\n" +
+	"\x05_time\"\xd2\x01\n" +
 	"\x0fOffsetsResponse\x12\x16\n" +
 	"\x06lowest\x18\x01 \x01(\x04R\x06lowest\x12\x18\n" +
 	"\avisible\x18\x02 \x01(\x04R\avisible\x12\x1c\n" +
 	"\aat_time\x18\x03 \x01(\x04H\x00R\x06atTime\x88\x01\x01\x12\x17\n" +
 	"\x04next\x18\x04 \x01(\x04H\x01R\x04next\x88\x01\x01\x12\x19\n" +
-	"\btopic_id\x18\x05 \x01(\x04R\atopicIdB\n" +
+	"\btopic_id\x18\x05 \x01(\x04R\atopicId\x12\x1b\n" +
+	"\x06stable\x18\x06 \x01(\x04H\x02R\x06stable\x88\x01\x01B\n" +
 	"\n" +
 	"\b_at_timeB\a\n" +
-	"\x05_next\"\x97\x01\n" +
+	"\x05_nextB\t\n" +
+	"\a_stable\"\x97\x01\n" +
 	"\x13WatchClusterRequest\x12!\n" +
 	"\fheartbeat_ms\x18\x01 \x01(\rR\vheartbeatMs\x12!\n" +
 	"\foffsets_step\x18\x02 \x01(\x04R\voffsetsStep\x12\x1c\n" +

@@ -44,6 +44,7 @@ type conn struct {
 	produces  produceState
 	fetches   fetchState
 	ahead     aheadState
+	tickets   tickets
 	invitedID string       // the member id that it has got with MEMBER_ID_REQUIRED, until that member is in a generation
 	listBytes atomic.Int64 // the Windows that its Produce requests hold for their lists of partitions
 

@@ -245,8 +245,11 @@ func (f *fetchCall) take(ctx context.Context, read *aheadRead) (*consume.Scatter
 		return nil, nil
 	}
 	for i, p := range early.got.Summary.GetPartitions() {
-		p.Next = max(p.GetNext(), now.Summary.GetPartitions()[order[i]].GetNext())
-		p.Lowest = max(p.GetLowest(), now.Summary.GetPartitions()[order[i]].GetLowest())
+		current := now.Summary.GetPartitions()[order[i]]
+		stable := max(p.GetNext()-p.GetUndecided(), current.GetNext()-current.GetUndecided())
+		p.Next = max(p.GetNext(), current.GetNext())
+		p.Undecided = p.GetNext() - stable
+		p.Lowest = max(p.GetLowest(), current.GetLowest())
 	}
 	f.node.Partitions = inOrder(f.node.Partitions, order)
 	f.indexes = inOrder(f.indexes, order)

@@ -63,7 +63,7 @@ func (s *backlogState) note(f *fetchCall, got *consume.ScatteredPartitions) {
 		key := f.topics.keyOf(asked)
 		reached := max(uint64(asked.GetOffset()), result.GetAfterRecords())
 		switch {
-		case result.GetError() != nil || reached >= result.GetNext():
+		case result.GetError() != nil || reached >= result.GetNext()-result.GetUndecided():
 			delete(s.partitions, key)
 		case s.partitions == nil:
 			s.partitions = map[fetchedPartition]struct{}{key: {}}

@@ -18,6 +18,7 @@ const fetchItemBytes = 48
 type partitionResult struct {
 	code         int16
 	next, lowest int64
+	undecided    int64 // how many offsets before next the readers wait
 	records      net.Buffers
 }
 
@@ -35,7 +36,7 @@ func (f *fetchCall) refuse(code int16) response {
 func (f *fetchCall) respond(got *consume.ScatteredPartitions) response {
 	results := make([]partitionResult, len(f.indexes))
 	for i, p := range got.Summary.GetPartitions() {
-		result := partitionResult{next: int64(p.GetNext()), lowest: int64(p.GetLowest()), records: got.Records[i]}
+		result := partitionResult{next: int64(p.GetNext()), lowest: int64(p.GetLowest()), undecided: int64(p.GetUndecided()), records: got.Records[i]}
 		if err := kafkaerr.FromProto(p.GetError()); err != nil {
 			topic := &f.asked.Topics[f.node.Partitions[i].GetTopic()]
 			result = failedPartition(f.code(err, f.topicInLog(topic)))
@@ -101,8 +102,8 @@ func (e *fetchEncoder) addTopic(topic *kmsg.FetchRequestTopic, results []partiti
 func (e *fetchEncoder) addPartition(index int32, result *partitionResult) {
 	e.fields = kbin.AppendInt32(e.fields, index)
 	e.fields = kbin.AppendInt16(e.fields, result.code)
-	e.fields = kbin.AppendInt64(e.fields, result.next) // the high watermark
-	e.fields = kbin.AppendInt64(e.fields, result.next) // the last stable offset
+	e.fields = kbin.AppendInt64(e.fields, result.next)                  // the high watermark
+	e.fields = kbin.AppendInt64(e.fields, result.next-result.undecided) // the last stable offset
 	if e.version >= 5 {
 		e.fields = kbin.AppendInt64(e.fields, result.lowest)
 	}

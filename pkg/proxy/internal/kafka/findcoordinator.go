@@ -15,7 +15,7 @@ const (
 	coordinatorOfTransaction
 )
 
-// findCoordinator names this proxy for every group. The group's own calls check its name and the permission.
+// findCoordinator names this proxy for every group and transactional id. Their own calls check the name and the permission.
 func (r *request) findCoordinator(_ context.Context, req *kmsg.FindCoordinatorRequest) (response, error) {
 	resp := kmsg.NewPtrFindCoordinatorResponse()
 	host := r.conn.brokerHost()
@@ -34,16 +34,10 @@ func (r *request) findCoordinator(_ context.Context, req *kmsg.FindCoordinatorRe
 }
 
 func (r *request) coordinator(kind int8, key, host string) kmsg.FindCoordinatorResponseCoordinator {
-	var err error
-	switch kind {
-	case coordinatorOfGroup:
+	if kind == coordinatorOfGroup || kind == coordinatorOfTransaction {
 		return kmsg.FindCoordinatorResponseCoordinator{Key: key, NodeID: brokerID, Host: host, Port: r.conn.port}
-	case coordinatorOfTransaction:
-		// With any other code, librdkafka keeps waiting.
-		err = kafkaerr.New(kerr.TransactionalIDAuthorizationFailed, "logd has no Kafka transactions")
-	default:
-		err = kafkaerr.New(kerr.InvalidRequest, "logd has no coordinator of type %d", kind)
 	}
+	err := kafkaerr.New(kerr.InvalidRequest, "logd has no coordinator of type %d", kind)
 	code, message := r.outcome(err, key)
 	return kmsg.FindCoordinatorResponseCoordinator{Key: key, NodeID: -1, Port: -1, ErrorCode: code, ErrorMessage: message}
 }

@@ -6,19 +6,28 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/logd-io/logd/pkg/proxy/internal/kafka/ingest"
+	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 )
 
-// initProducerID gives out a random id, also to a producer that names its old one. It needs no node and no permission:
-// the cluster learns an id from its first batch, and keeps the ids of principals apart.
-func (r *request) initProducerID(_ context.Context, req *kmsg.InitProducerIDRequest) (response, error) {
+// initProducerID gives a transactional producer its id and epoch from the leader.
+//
+// Any other producer gets a random id, also if it names its old one. That needs no node and no permission: the cluster learns
+// such an id from its first batch, and keeps the ids of principals apart.
+func (r *request) initProducerID(ctx context.Context, req *kmsg.InitProducerIDRequest) (response, error) {
 	resp := kmsg.NewPtrInitProducerIDResponse()
-	if id := req.TransactionalID; id != nil && *id != "" {
-		resp.ErrorCode = r.code(ingest.ErrTransactions, *id)
-		resp.ProducerID = -1
-		resp.ProducerEpoch = -1
+	if req.TransactionalID == nil || *req.TransactionalID == "" {
+		resp.ProducerID = rand.Int64()
 		return resp, nil
 	}
-	resp.ProducerID = rand.Int64()
+	got, code := r.transact(ctx, *req.TransactionalID, &nodev1.TransactRequest{
+		Call: nodev1.TransactRequest_CALL_INIT_PRODUCER, ProducerId: req.ProducerID, Epoch: int32(req.ProducerEpoch), TimeoutMs: req.TransactionTimeoutMillis,
+	})
+	resp.ErrorCode = code
+	resp.ProducerID = -1
+	resp.ProducerEpoch = -1
+	if code == 0 {
+		resp.ProducerID = got.GetProducerId()
+		resp.ProducerEpoch = int16(got.GetEpoch())
+	}
 	return resp, nil
 }

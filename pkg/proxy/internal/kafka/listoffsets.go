@@ -59,6 +59,7 @@ func (r *request) listOffsets(ctx context.Context, req *kmsg.ListOffsetsRequest)
 
 // prepare returns a response with every requested partition, whose offsets are -1 (KF8).
 func (l *listOffsetsCall) prepare(req *kmsg.ListOffsetsRequest) *kmsg.ListOffsetsResponse {
+	l.node.ReadCommitted = req.IsolationLevel == 1
 	type name struct {
 		topic     string
 		partition int32

@@ -30,10 +30,12 @@ type offsetFetcher struct {
 	group  string
 	member *string
 	bytes  int // of the pages so far
+
+	requiresStable bool
 }
 
 func (r *request) offsetFetch(ctx context.Context, req *kmsg.OffsetFetchRequest) (response, error) {
-	f := &offsetFetcher{r: r, group: req.Group}
+	f := &offsetFetcher{r: r, group: req.Group, requiresStable: req.RequireStable}
 	resp := kmsg.NewPtrOffsetFetchResponse()
 	if r.version >= 8 {
 		resp.Groups = f.groups(ctx, req.Groups)
@@ -164,7 +166,8 @@ func (f *offsetFetcher) all(ctx context.Context) (topics []kmsg.OffsetFetchRespo
 		if err != nil {
 			return nil, err
 		}
-		for _, o := range got.GetOffsets() {
+		codes := f.r.offsetCodes(got.GetRefusals(), len(got.GetOffsets()), f.group)
+		for at, o := range got.GetOffsets() {
 			i, isKnown := indexes[string(o.GetTopic())]
 			if !isKnown {
 				i = len(topics)
@@ -172,7 +175,7 @@ func (f *offsetFetcher) all(ctx context.Context) (topics []kmsg.OffsetFetchRespo
 				indexes[topics[i].Topic] = i
 				f.bytes += len(o.GetTopic())
 			}
-			topics[i].Partitions = append(topics[i].Partitions, offsetResultOf(o.GetPartition(), o, 0))
+			topics[i].Partitions = append(topics[i].Partitions, offsetResultOf(o.GetPartition(), o, codes[at]))
 			req.After = o
 		}
 		if !got.GetMore() {
@@ -195,6 +198,7 @@ func (f *offsetFetcher) page(ctx context.Context, req *nodev1.FetchOffsetsReques
 	}
 	req.Group = offsetName(f.group)
 	req.MemberId = membershipText(f.member)
+	req.RequireStable = f.requiresStable
 	got := new(nodev1.FetchOffsetsResponse)
 	if _, err := f.r.offsetCall(ctx, leader.Read, nodev1.Kafka_FetchOffsets_FullMethodName, req, got); err != nil {
 		return nil, err

@@ -36,9 +36,10 @@ var (
 // produceRequest is a Produce request, of which only one partition's batch is in memory as the client sent it.
 type produceRequest struct {
 	*request
-	frame  produceFrame
-	call   *produce.KafkaCall // has an outcome for each partition of topics
-	limits ingest.Limits
+	transactionalID string
+	frame           produceFrame
+	call            *produce.KafkaCall // has an outcome for each partition of topics
+	limits          ingest.Limits
 
 	acks    int16
 	timeout time.Duration
@@ -103,9 +104,12 @@ func (r *request) maxRecordBytes() int {
 
 func (p *produceRequest) readOptions() {
 	if p.version >= 3 {
-		if idBytes := p.frame.stringLength(); idBytes > 0 {
+		switch idBytes := p.frame.stringLength(); {
+		case idBytes > record.MaxTransactionalID:
 			p.frame.skip(idBytes)
-			p.refusal = ingest.ErrTransactions
+			p.refusal = kafkaerr.New(kerr.TransactionalIDAuthorizationFailed, "the transactional id has %d bytes, and the limit is %d", idBytes, record.MaxTransactionalID)
+		case idBytes > 0:
+			p.transactionalID = string(p.frame.fill(make([]byte, idBytes)))
 		}
 	}
 	p.acks = p.frame.int16()
@@ -170,6 +174,17 @@ func (p *produceRequest) readTopic(ctx context.Context) {
 	p.topics = append(p.topics, topic)
 }
 
+// checkTransaction refuses a transactional batch that a node could take for a plain one, which readers would see at once.
+func (p *produceRequest) checkTransaction() error {
+	if p.transactionalID == "" {
+		return kafkaerr.New(kerr.TransactionalIDAuthorizationFailed, "a batch is transactional, but its request has no transactional id")
+	}
+	if isBeforeFormat5 := p.Relay.Tables.Load().LacksFetchByID; isBeforeFormat5 {
+		return errNoTransactions
+	}
+	return nil
+}
+
 // appendBatch reads a batch of the given size, and queues it. After a refusal, some of it may be unread.
 func (p *produceRequest) appendBatch(ctx context.Context, topic string, partition *producePartition, size int) error {
 	if partition.index < 0 || partition.index >= record.MaxPartitions {
@@ -182,6 +197,12 @@ func (p *produceRequest) appendBatch(ctx context.Context, topic string, partitio
 	name := record.PartitionName(topic, int(partition.index))
 	producer := header.Producer()
 	producer.SentBytes = uint32(size)
+	if header.IsTransactional() {
+		if err := p.checkTransaction(); err != nil {
+			return err
+		}
+		producer.TransactionalID = p.transactionalID
+	}
 	// This precedes the refusals below, after which the client may send the same sequence again.
 	partition.ticket = p.conn.produces.begin(name, &producer, header.Count())
 	if !p.canHold(&producer) {

@@ -198,7 +198,8 @@ func (r *request) code(err error, subject string) int16 {
 
 // isRoutine reports whether healthy clients get the code.
 func isRoutine(code *kerr.Error) bool {
-	return code == kerr.MemberIDRequired || code == kerr.RebalanceInProgress || code == kerr.TopicAlreadyExists
+	return code == kerr.MemberIDRequired || code == kerr.RebalanceInProgress || code == kerr.TopicAlreadyExists ||
+		code == kerr.UnstableOffsetCommit || code == kerr.TransactionalIDNotFound
 }
 
 // shorten cuts a client's text to a length that suits the log.

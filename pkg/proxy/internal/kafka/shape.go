@@ -89,6 +89,14 @@ var requestShapes = func() map[kmsg.Key][]shape {
 
 		kmsg.AlterPartitionAssignments:  {i32, structs(text, structs(i32, values(i32)))},
 		kmsg.ListPartitionReassignments: {i32, partitions},
+
+		kmsg.AddPartitionsToTxn:   {text, i64, i16, partitions},
+		kmsg.AddOffsetsToTxn:      {text, i64, i16, text},
+		kmsg.EndTxn:               {text, i64, i16, i8},
+		kmsg.TxnOffsetCommit:      {text, text, i64, i16, i32.since(3), text.since(3), text.since(3), structs(text, structs(i32, i64, i32.since(2), text))},
+		kmsg.DescribeProducers:    {partitions},
+		kmsg.DescribeTransactions: {values(text)},
+		kmsg.ListTransactions:     {values(text), values(i64), i64.since(1)},
 	}
 }()
 

@@ -34,6 +34,8 @@ type Config struct {
 	// catalog may lack acknowledged records. A pass that would decide wrongly without them returns batcher.ErrDraining,
 	// and the proxy retries.
 	HasAppliedLog func() bool
+	// Transaction returns the newest transaction of a transactional id, or the zero value.
+	Transaction func(id string) record.Transaction
 	// Stamp returns the timestamp for a batch that the leader makes itself, in unix ns.
 	Stamp func() int64
 
@@ -175,8 +177,8 @@ func (s *Submitter) checkNode(b *batcher.Batch) (Leader, error) {
 		return nil, err
 	}
 	// On a low disk, consumers must still finish their records, or each would be delivered again and again.
-	isForConsumers := b.Marks != nil || b.Offsets != nil
-	if err := leader.CheckSpace(isForConsumers); err != nil {
+	// Transactions must still end, or their readers would wait, and no floor could free space.
+	if err := leader.CheckSpace(b.HasOnlyMarks()); err != nil {
 		return nil, err
 	}
 	if leader.IsInDoubt() {

@@ -1,6 +1,7 @@
 package admit
 
 import (
+	"math"
 	"slices"
 	"time"
 
@@ -33,6 +34,7 @@ func (s *Submitter) prepareKafka(b *batcher.Batch) {
 		}
 		first.Kafka = new(*first.Kafka)
 		first.Kafka.Principal = principal
+		s.nameTransaction(first.Kafka)
 		// All partitions have the same configuration, but only the first has Kafka's settings.
 		t, _ := s.cfg.Catalog.Find(record.BaseTopic(first.Topic))
 		format := s.cfg.Catalog.Format()
@@ -70,5 +72,22 @@ func (s *Submitter) prepareKafka(b *batcher.Batch) {
 				group[i].AddWriter(b.Principal)
 			}
 		}
+	}
+}
+
+// unknownOpened is a record.Transaction.Opened that no transaction has.
+const unknownOpened = math.MaxUint64
+
+// nameTransaction writes the transaction of a batch into it, so that packs and mirrors know it without the state machine. The
+// verdict remains the machine's: this node's state may be outdated, and a client would take a refusal for final.
+func (s *Submitter) nameTransaction(k *record.KafkaBatch) {
+	k.Opened = 0
+	if k.TransactionalID == "" {
+		return
+	}
+	k.Opened = unknownOpened
+	// The client's permission is for the id, so the producer id of another one must not pass.
+	if t := s.cfg.Transaction(k.TransactionalID); t.ProducerID == k.ProducerID && t.Opened != 0 {
+		k.Opened = t.Opened
 	}
 }

@@ -41,3 +41,11 @@ func SplitGroupError(err error) (*nodev1.KafkaError, error) {
 	}
 	return nil, err
 }
+
+// PermitTransaction is Permit for the action produce.transaction on a Kafka transactional id.
+func (c Caller) PermitTransaction(id string) error {
+	if _, err := c.guard.authz.CheckTransaction(c.Grant, id); err != nil {
+		return c.Deny(err)
+	}
+	return nil
+}

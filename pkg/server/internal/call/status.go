@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/logd-io/logd/internal/limits/throttle"
+	"github.com/logd-io/logd/internal/rpc/kafkaerr"
 	"github.com/logd-io/logd/internal/rpc/recorderr"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/commitlog"
@@ -225,6 +226,9 @@ func ExplainDoubt(topic string, e *catalog.DoubtfulKeyError) string {
 
 // ExplainLookup says why a key cannot be looked up for now.
 func ExplainLookup(topic string, cause error) string {
+	if open, ok := errors.AsType[*catalog.OpenError](cause); ok {
+		return open.Error() + "; retry"
+	}
 	if errors.Is(cause, catalog.ErrNotIndexed) {
 		return fmt.Sprintf("the keys of topic %q are being indexed; retry later; logd_keys_unindexed_runs shows the progress", topic)
 	}
@@ -238,7 +242,13 @@ func topicRefusal(e *replica.TopicError) error {
 		return apierr.Conflict{Topic: e.Topic, Expected: uint64(e.Expected), Next: uint64(e.Next)}
 	case machine.NotFound, machine.Deleted, machine.NotCreated:
 		return apierr.TopicNotFound{Topic: e.Topic, Why: e.Why()}
-	case machine.OtherPartitions:
+	case machine.UnknownProducer:
+		return apierr.Invalid{Field: kafkaerr.FieldProducerID, Why: "no transactional id has it; initialize the producer again"}
+	case machine.NotInTransaction:
+		return apierr.Invalid{Field: kafkaerr.FieldTransactionState, Why: fmt.Sprintf("the producer has no open one with partition %q", e.Topic)}
+	case machine.RefusesTransactions, machine.HasOpenRecords:
+		return apierr.Precondition{Why: e.Error()}
+	case machine.OtherPartitions, machine.TransactionsFull:
 		return apierr.NotSent{Why: e.Error()}
 	case machine.Exists:
 		return apierr.TopicExists{Topic: e.Topic}

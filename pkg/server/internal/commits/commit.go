@@ -28,9 +28,41 @@ func (svc *Service) CommitOffsets(ctx context.Context, req *nodev1.CommitOffsets
 
 // commit leaves every decision that needs the current state to the state machine, so it confirms no leadership first.
 func (c *groupCall) commit(ctx context.Context, req *nodev1.CommitOffsetsRequest) error {
-	commit := entry.GroupCommit{Group: c.name, Generation: int64(req.GetGeneration()), Member: string(req.GetMemberId()), InstanceID: string(req.GetInstanceId())}
+	commit, indexes, err := c.prepare(req)
+	if err != nil || len(indexes) == 0 {
+		return err
+	}
+	verdicts, err := c.Replica.CommitOffsets(ctx, commit)
+	c.refuseOffsets(&commit, indexes, verdicts)
+	return err
+}
+
+// PendingCommit is a commit for a transaction, which the caller stores.
+type PendingCommit struct {
+	entry.GroupCommit // it has no Offsets if all are refused
+	call              *groupCall
+	indexes           []int
+}
+
+// PrepareCommit makes the checks of CommitOffsets that precede its entry.
+func (svc *Service) PrepareCommit(ctx context.Context, req *nodev1.CommitOffsetsRequest) (p PendingCommit, err error) {
+	p.call, err = svc.begin(ctx, req.GetGroup(), len(req.GetOffsets()))
+	if err == nil {
+		p.GroupCommit, p.indexes, err = p.call.prepare(req)
+	}
+	return p, err
+}
+
+// Refusals returns the refusals of the request's offsets, given the state machine's verdicts on p.Offsets.
+func (p *PendingCommit) Refusals(verdicts []machine.Verdict) []*nodev1.OffsetRefusal {
+	p.call.refuseOffsets(&p.GroupCommit, p.indexes, verdicts)
+	return p.call.refusals
+}
+
+// prepare returns the commit of the offsets that the caller may commit, and their indexes in the request.
+func (c *groupCall) prepare(req *nodev1.CommitOffsetsRequest) (commit entry.GroupCommit, indexes []int, _ error) {
+	commit = entry.GroupCommit{Group: c.name, Generation: int64(req.GetGeneration()), Member: string(req.GetMemberId()), InstanceID: string(req.GetInstanceId())}
 	commit.Creator = c.by.GroupCreator()
-	var indexes []int // in the request
 	var topic string
 	var mayAdopt bool
 	for i, p := range req.GetOffsets() {
@@ -47,22 +79,21 @@ func (c *groupCall) commit(ctx context.Context, req *nodev1.CommitOffsetsRequest
 		cursor := c.Catalog.Cursor(row, c.name)
 		o.FreeEpoch, err = c.freeEpoch(cursor)
 		if err != nil {
-			return err
+			return commit, nil, err
 		}
 		commit.Offsets = append(commit.Offsets, o)
 		indexes = append(indexes, i)
 	}
-	if len(indexes) == 0 {
-		return nil
-	}
 	c.auditRewinds(commit.Offsets)
-	verdicts, err := c.Replica.CommitOffsets(ctx, commit)
+	return commit, indexes, nil
+}
+
+func (c *groupCall) refuseOffsets(commit *entry.GroupCommit, indexes []int, verdicts []machine.Verdict) {
 	for i, v := range verdicts {
 		if v != machine.Accepted {
-			c.refuse(indexes[i], c.commitRefusal(&commit, &commit.Offsets[i], v))
+			c.refuse(indexes[i], c.commitRefusal(commit, &commit.Offsets[i], v))
 		}
 	}
-	return err
 }
 
 // freeEpoch returns the entry.GroupOffset.FreeEpoch for a cursor, which may be nil.

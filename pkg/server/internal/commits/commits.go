@@ -26,6 +26,7 @@ type Replica interface {
 	CommitOffsets(ctx context.Context, c entry.GroupCommit) ([]machine.Verdict, error)
 	DeleteGroup(ctx context.Context, d entry.GroupDeletion) (machine.Verdict, error)
 	Consumers() *dispatch.Dispatcher
+	ReadState(read func(*machine.Machine)) (ok bool)
 }
 
 // Service handles the calls.
@@ -63,16 +64,26 @@ func (svc *Service) begin(ctx context.Context, group []byte, partitions int) (*g
 	return c, err
 }
 
-// refuse notes the refusal of the request's partition i. One message for each code keeps the response and the proxy's log short.
-func (c *groupCall) refuse(i int, err error) {
+// refuse notes the refusal of the request's partition i.
+func (c *groupCall) refuse(i int, err error) { c.refusals = AddRefusal(c.refusals, i, err) }
+
+// AddRefusal adds the refusal of a request's partition i. One message for each code keeps the response and the proxy's log short.
+func AddRefusal(refusals []*nodev1.OffsetRefusal, i int, err error) []*nodev1.OffsetRefusal {
 	code := int32(kafkaerr.Group.CodeOf(err).Code)
-	for _, r := range c.refusals {
+	for _, r := range refusals {
 		if r.GetError().GetCode() == code {
 			r.Indexes = append(r.Indexes, uint32(i))
-			return
+			return refusals
 		}
 	}
-	c.refusals = append(c.refusals, &nodev1.OffsetRefusal{Error: kafkaerr.Group.ToProto(err), Indexes: []uint32{uint32(i)}})
+	return append(refusals, &nodev1.OffsetRefusal{Error: kafkaerr.Group.ToProto(err), Indexes: []uint32{uint32(i)}})
+}
+
+// PermittedRows returns a function that gives the stored name of a partition, if that can exist and the caller may do the action
+// on its topic.
+func PermittedRows(by call.Caller, action authz.Action) func(*nodev1.GroupOffset) (string, error) {
+	c := &groupCall{by: by, denials: make(map[permission]error)}
+	return func(p *nodev1.GroupOffset) (string, error) { return c.permittedRow(p, action) }
 }
 
 // permit checks a permission on the topic of a row. It audits a denial once for all partitions.

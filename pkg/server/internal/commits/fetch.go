@@ -31,8 +31,12 @@ func (svc *Service) FetchOffsets(ctx context.Context, req *nodev1.FetchOffsetsRe
 		refusal, err := call.SplitGroupError(err)
 		return &nodev1.FetchOffsetsResponse{Error: refusal}, err
 	}
-	cursors := svc.Catalog.CursorsNamed(c.name)
 	var p page
+	// The pending offsets come first. In the other order, a commit between the two would go unnoticed.
+	if req.GetRequireStable() && !svc.Replica.ReadState(func(m *machine.Machine) { p.pending = m.PendingPartitions(c.name) }) {
+		return nil, catalog.ErrRestoring
+	}
+	cursors := svc.Catalog.CursorsNamed(c.name)
 	if req.GetAll() {
 		c.fetchAll(&p, cursors, req.GetAfter())
 	} else {
@@ -56,6 +60,17 @@ type page struct {
 	offsets []*nodev1.GroupOffset
 	bytes   int
 	isFull  bool
+	pending []string // the partitions to refuse because a transaction may still move their offsets; sorted
+}
+
+// refuseIfPending refuses the page's last offset, which is that of a partition, if the client must wait for a transaction.
+// It would otherwise repeat the records that the transaction's producer has handled.
+func (c *groupCall) refuseIfPending(p *page, row string) {
+	if _, isPending := slices.BinarySearch(p.pending, row); isPending {
+		last := len(p.offsets) - 1
+		p.offsets[last].Offset = -1
+		c.refuse(last, kafkaerr.New(kerr.UnstableOffsetCommit, "an open transaction has an offset for %q; retry", row))
+	}
 }
 
 // add reports whether the page has taken the offset of a partition. cursor may be nil.
@@ -90,6 +105,7 @@ func (c *groupCall) fetchAll(p *page, cursors []*machine.Consumer, after *nodev1
 		if !p.add(o, cursor) {
 			return
 		}
+		c.refuseIfPending(p, cursor.Topic)
 	}
 }
 
@@ -109,6 +125,8 @@ func (c *groupCall) fetchNamed(p *page, cursors []*machine.Consumer, partitions 
 		}
 		if denial != nil {
 			c.refuse(i, denial)
+		} else {
+			c.refuseIfPending(p, row)
 		}
 	}
 }

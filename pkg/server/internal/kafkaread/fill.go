@@ -177,7 +177,7 @@ func (r *response) readBatches(p *partition) error {
 		}
 		p.last.next = b.Next()
 	}
-	if isAmidRecords := p.last.next == p.last.afterRecord && p.last.next < p.topic.Next; isAmidRecords {
+	if isAmidRecords := p.last.next == p.last.afterRecord && p.last.next < p.topic.ReadEnd(); isAmidRecords {
 		r.stopBeforeCut(p, r.batches.Len()-lastStart)
 	}
 	return nil

@@ -41,6 +41,8 @@ type listing struct {
 	catalog   *catalog.Catalog
 	memory    membudget.Reservation
 	allowance allowance
+
+	isReadCommitted bool
 }
 
 // ListOffsets finds offsets by the records' own timestamps, or at the ends. It is linearizable (KF4). Only the leader
@@ -56,6 +58,7 @@ func (svc *Service) ListOffsets(ctx context.Context, req *nodev1.ListOffsetsRequ
 	}
 	confirmed := svc.Progress.NextPosition()
 	l := listing{replica: svc.Replica, catalog: svc.Catalog, memory: membudget.From(ctx).Reserve(membudget.Responses), allowance: newAllowance()}
+	l.isReadCommitted = req.GetReadCommitted()
 	refused := refusals{errors: svc.Errors, by: by}
 	resp := new(nodev1.ListOffsetsResponse)
 	var pending *pack.BucketError
@@ -94,7 +97,10 @@ func (l *listing) find(ctx context.Context, named *namedTopic, req *nodev1.ListO
 		return found, named.notFound(req.GetPartition())
 	case err != nil:
 		return found, err
-	case req.GetTimestamp() == wantsNext:
+	case req.GetTimestamp() == wantsNext && l.isReadCommitted:
+		found.Offset = int64(t.ReadEnd())
+		return found, nil
+	case req.GetTimestamp() == wantsNext: // Streams and Connect restore up to there, and so wait for what is open
 		found.Offset = int64(t.Next)
 		return found, nil
 	case req.GetTimestamp() == wantsLastTiered, req.GetTimestamp() == wantsNextToUpload:
@@ -128,7 +134,7 @@ func (l *listing) reportStart(t catalog.Topic, lowest func(catalog.Topic) (recor
 	case err != nil:
 		return 0, err
 	case start > t.Floor:
-		return l.catalog.OffsetFrom(t, start)
+		return l.catalog.OffsetFrom(t, min(start, t.StablePosition())) // no floor passes an open record
 	}
 	return lowest(t)
 }

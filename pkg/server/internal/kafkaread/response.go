@@ -183,8 +183,9 @@ func (r *response) describePartitions(resp *nodev1.FetchPartitionsResponse, with
 			out.Error = refused.toProto(p.last.bucket)
 		default:
 			out.Next = uint64(p.topic.Next)
+			out.Undecided = uint64(p.topic.Next - p.topic.ReadEnd())
 			out.Lowest = uint64(p.lowest)
-			resp.Position = max(resp.Position, uint64(p.topic.PositionAfter))
+			resp.Position = max(resp.Position, uint64(p.topic.SeenPosition()))
 			if withRecords && p.last.size > 0 {
 				out.Size = uint32(p.last.size)
 				out.AfterRecords = uint64(p.last.next)

@@ -43,7 +43,7 @@ func (r *response) fairShare() int {
 // unreadBytes estimates the size of the records from the requested offset on. A lookup would cost as much as a small read.
 func (p *partition) unreadBytes() int {
 	average := p.averageBytes() + recordOverhead
-	return int(min(average*float64(int64(p.topic.Next)-p.req.GetOffset())+batchOverhead, math.MaxInt32))
+	return int(min(average*float64(int64(p.topic.ReadEnd())-p.req.GetOffset())+batchOverhead, math.MaxInt32))
 }
 
 // storedBytes estimates how many bytes of stored records fit into so many of a response. A read of more would end with a

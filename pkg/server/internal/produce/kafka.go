@@ -5,9 +5,11 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/logd-io/logd/internal/rpc/kafkaerr"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/pkg/server/internal/call"
 )
 
 // MaxKafkaMessage is the size of the largest message of Node.AppendKafka. It exceeds the largest batch, so that a batch
@@ -38,6 +40,21 @@ func checkMethod(parts []record.Part, isKafka bool) error {
 		if isMarked := group[0].Kafka != nil; isMarked != isKafka {
 			return apierr.Invalid{Field: fmt.Sprintf("parts[%d].kafka", at), Why: "each group must set it on AppendKafka, and none on another method"}
 		}
+	}
+	return nil
+}
+
+// permitTransaction refuses a batch in a transaction whose id the caller may not use.
+func permitTransaction(by call.Caller, k *record.KafkaBatch) error {
+	if k.TransactionalID == "" {
+		return nil
+	}
+	if !k.IsIdempotent() {
+		return apierr.Invalid{Field: kafkaerr.FieldProducerID, Why: "a batch in a transaction must have one"}
+	}
+	if err := by.PermitTransaction(k.TransactionalID); err != nil {
+		// As a denial, it would reach the client as one of the topic.
+		return apierr.Invalid{Field: kafkaerr.FieldTransactionalID, Why: kafkaerr.Message(err)}
 	}
 	return nil
 }

@@ -2,6 +2,7 @@
 package produce
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -71,7 +72,7 @@ func (s *Service) prepareParts(by call.Caller, parts []record.Part) write {
 // is the free space in the batch.
 func (s *Service) storeGroup(by call.Caller, group []record.Part, to scratch, now int64, bytesLeft int) error {
 	if group[0].Kafka != nil {
-		if err := checkKafkaGroup(group, bytesLeft); err != nil {
+		if err := cmp.Or(permitTransaction(by, group[0].Kafka), checkKafkaGroup(group, bytesLeft)); err != nil {
 			return err
 		}
 	}

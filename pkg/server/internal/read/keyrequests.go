@@ -119,7 +119,11 @@ func parseRead(k *keyCall, in *call.Frame) error {
 	if err := k.decode(in, req); err != nil {
 		return err
 	}
-	k.readPage = func() (catalog.KeyPage, error) { return k.s.Catalog.ReadOrScanKey(k.id, historyQuery(req)) }
+	k.readPage = func() (catalog.KeyPage, error) {
+		q := historyQuery(req)
+		q.AwaitsBelow = k.awaitsBelow
+		return k.s.Catalog.ReadOrScanKey(k.id, q)
+	}
 	k.encode = k.encodeHistory
 	return record.CheckKey(req.GetKey())
 }
@@ -134,10 +138,13 @@ func parseReadRange(k *keyCall, in *call.Frame) error {
 		q.Until = record.Offset(req.GetUntil())
 		k.until = q.Until
 	}
-	k.readPage = func() (catalog.KeyPage, error) { return k.s.Catalog.ReadOrScanKeyRange(k.id, q) }
-	if req.GetStrict() {
-		k.isLikeStream = q.WithDeleted
-		k.readPage = func() (catalog.KeyPage, error) { return k.readStrictly(q, record.CleanSince(req.CleanOffset)) }
+	k.isLikeStream = req.GetStrict() && q.WithDeleted
+	k.readPage = func() (catalog.KeyPage, error) {
+		q.AwaitsBelow = k.awaitsBelow
+		if req.GetStrict() {
+			return k.readStrictly(q, record.CleanSince(req.CleanOffset))
+		}
+		return k.s.Catalog.ReadOrScanKeyRange(k.id, q)
 	}
 	k.encode = k.encodeHistory
 	return record.CheckKey(q.Key)

@@ -1,6 +1,7 @@
 package read
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -30,6 +31,7 @@ type keyCall struct {
 	needsKeys    bool          // the caller has no other way to read a topic without keys
 	isLikeStream bool          // the caller asks for stored records, and not whether the key exists
 	until        record.Offset // the end of the range that the caller has named, or 0
+	awaitsBelow  record.Offset // see catalog.KeyQuery.AwaitsBelow; it is the topic's end when the call first reads
 
 	page      catalog.KeyPage
 	pageClean record.Offset // the clean offset of a strict read
@@ -133,8 +135,29 @@ func (k *keyCall) decodeForWhole(in *call.Frame, req keysRequest) (err error) {
 	return err
 }
 
-// respond returns the encoded response, or nil if a Get finds no key.
+// openWait is how long a key's history waits for an open transaction, unless the caller is a proxy.
+const openWait = 5 * time.Second
+
+// respond returns the encoded response, or nil if a Get finds no key. It waits a little for the transactions that were open
+// when the call began, if the response depends on them.
 func (k *keyCall) respond(ctx context.Context, seen uint64, timeout time.Duration) ([]byte, error) {
+	deadline := time.Now().Add(min(openWait, k.bucketWait()))
+	for {
+		out, err := k.respondAtOnce(ctx, seen, timeout)
+		open, isOpen := errors.AsType[*catalog.OpenError](err)
+		if !isOpen {
+			return out, err
+		}
+		if err := k.waitFor(ctx, open.Offset, time.Until(deadline)); err != nil {
+			return nil, err
+		}
+		if !time.Now().Before(deadline) {
+			return nil, apierr.NotRead{Why: call.ExplainLookup(k.name, open)}
+		}
+	}
+}
+
+func (k *keyCall) respondAtOnce(ctx context.Context, seen uint64, timeout time.Duration) ([]byte, error) {
 	if err := k.by.Rates.CheckRead(k.by.Principal); err != nil {
 		return nil, err
 	}
@@ -153,6 +176,7 @@ func (k *keyCall) respond(ctx context.Context, seen uint64, timeout time.Duratio
 	if !k.linearizable && !k.isLikeStream && !k.s.Replica.View().Ready { // a returning node may have keys that were deleted long ago
 		return nil, k.s.Progress.BehindError()
 	}
+	k.awaitsBelow = cmp.Or(k.awaitsBelow, k.topic.Next)
 	var r Buffer
 	defer r.Free()
 	if err := r.reserveBriefly(ctx, k.cost()); err != nil {
@@ -209,8 +233,8 @@ func (k *keyCall) seen() record.Position {
 	case k.linearizable:
 		return p.Topic.Position
 	case k.isOneRecord && len(p.Records) > 0:
-		return p.Records[0].PositionAfter()
+		return max(p.Records[0].PositionAfter(), p.Topic.Transactions.DecidedAt)
 	default:
-		return p.Topic.PositionAfter
+		return p.Topic.SeenPosition()
 	}
 }

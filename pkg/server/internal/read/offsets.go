@@ -62,6 +62,7 @@ func (s *Service) offsetsForProxy(ctx context.Context, req *nodev1.OffsetsReques
 	if q.positions {
 		resp.Next = &o.Next
 		resp.TopicId = o.TopicId
+		resp.Stable = o.Stable
 	}
 	return resp, nil
 }
@@ -89,6 +90,9 @@ func (s *Service) offsets(ctx context.Context, q *readCall, unixNano *int64) (*l
 		return nil, err
 	}
 	resp := &logv1.TopicOffsetsResponse{Lowest: uint64(lowest), Next: uint64(q.topic.Next), TopicId: q.topic.ID}
+	if q.topic.HasOpenRecords() {
+		resp.Stable = new(uint64(q.topic.ReadEnd()))
+	}
 	if unixNano != nil {
 		at, err := await(func() (record.Offset, error) { return s.Catalog.OffsetAt(q.topic.NoWait(), *unixNano) })
 		if err != nil {

@@ -301,6 +301,10 @@ func (q *readCall) awaitRecord(ctx context.Context, timeout time.Duration, leade
 	if err := q.checkPastEnd(ctx, off); err != nil || off < q.topic.ReadEnd() {
 		return err
 	}
+	// A follower may only have yet to learn that the transaction has ended, so a proxy asks the leader next.
+	if off < q.topic.Next && (knowsEnd || !q.failsOver) {
+		return apierr.NotRead{Why: (&catalog.OpenError{Topic: q.name, Offset: q.topic.ReadEnd()}).Error() + "; retry, or read with a stream, which waits"}
+	}
 	return q.s.Progress.BehindError() // the topic has grown up to this offset, but has no record there yet
 }
 

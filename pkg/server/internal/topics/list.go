@@ -124,6 +124,7 @@ func (s *Service) sumRows(ctx context.Context, rows []catalog.Topic) (*logv1.Top
 		}
 		sum.Lowest += t.Lowest
 		sum.Next += t.Next
+		sum.Undecided += t.Undecided
 		sum.Bytes += t.Bytes
 		sum.StoredBytes += t.StoredBytes
 		sum.HeldBytes += t.HeldBytes

@@ -221,7 +221,8 @@ func (s *Service) describeTopic(t catalog.Topic) (*logv1.Topic, error) {
 	cursors, queues := s.Catalog.CountConsumers(t.Name)
 	awaitsRecord := !t.IsCopy() && t.TombstonesAwaitRecord(s.Catalog.Format()) // a copy takes no record to end the wait
 	return apiconf.Topic(t.Config, &logv1.Topic{
-		Name: t.Name, Id: t.ID, Lowest: uint64(e.Lowest), Next: uint64(t.Next), Bytes: e.Bytes, StoredBytes: e.Stored, HeldBytes: e.Held, LastWrite: t.LastWrite,
+		Name: t.Name, Id: t.ID, Lowest: uint64(e.Lowest), Next: uint64(t.Next), Undecided: uint64(t.Next - t.ReadEnd()),
+		Bytes: e.Bytes, StoredBytes: e.Stored, HeldBytes: e.Held, LastWrite: t.LastWrite,
 		PinnedJobs: s.Catalog.PinnedJobs(t), Indexing: s.Catalog.IsIndexing(&t), Cursors: uint32(cursors), Queues: uint32(queues),
 		AppendOnlyFrom: uint64(t.AppendOnlyFrom), TombstonesAwaitRecord: awaitsRecord,
 	}), nil

@@ -35,9 +35,6 @@ const (
 	controlBit       = 0x20
 )
 
-// ErrTransactions refuses whatever belongs to a transaction. After most other codes, librdkafka keeps waiting.
-var ErrTransactions = kafkaerr.New(kerr.TransactionalIDAuthorizationFailed, "logd has no Kafka transactions")
-
 // Header is the start of a batch in record format 2.
 type Header [HeaderBytes]byte
 
@@ -64,6 +61,9 @@ func (h *Header) int64(at int) int64 { return int64(binary.BigEndian.Uint64(h[at
 
 // Count returns the number of records that the batch claims to have.
 func (h *Header) Count() int32 { return h.int32(atCount) }
+
+// IsTransactional reports whether the batch belongs to a transaction.
+func (h *Header) IsTransactional() bool { return h.int16(atAttributes)&transactionalBit != 0 }
 
 // Producer returns the batch's producer and sequence, and whether it is compressed.
 func (h *Header) Producer() record.KafkaBatch {
@@ -97,8 +97,6 @@ func (h *Header) check(payload []byte) error {
 		return kafkaerr.New(kerr.CorruptMessage, "the batch has the checksum %08x, and claims %08x", sum, uint32(h.int32(atChecksum)))
 	case attributes&controlBit != 0:
 		return invalid("a client may not write a control batch")
-	case attributes&transactionalBit != 0:
-		return ErrTransactions
 	case h.codec() > codecZstd:
 		return kafkaerr.New(kerr.UnsupportedCompressionType, "the batch has the unknown codec %d; use gzip, snappy, lz4 or zstd", h.codec())
 	case h.Count() <= 0:
