@@ -410,6 +410,9 @@ func writeEntry(w io.Writer, format cli.Format, e *inspect.Entry) error {
 	for _, m := range e.Marks {
 		fmt.Fprintf(w, "    %s\n", markText(m))
 	}
+	for _, c := range e.Calls {
+		fmt.Fprintf(w, "    %s call: %s\n", c.Verdict, c.Says)
+	}
 	return nil
 }
 

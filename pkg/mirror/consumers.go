@@ -82,7 +82,7 @@ func (c *comparison) isBehind(earlier *comparison) bool {
 // isCopied reports whether the target has all records that description d lists for the flowing topics (see isFlowing).
 func isCopied(d *nodev1.Description, flowing map[uint64]*pair) bool {
 	for _, t := range d.GetTopics() {
-		if p := flowing[t.GetId()]; p != nil && p.next < t.GetNext() {
+		if p := flowing[t.GetId()]; p != nil && (p.next < t.GetNext() || p.lacksOutcomeOf(t)) {
 			return false
 		}
 	}

@@ -29,6 +29,7 @@ func (c *comparison) stopInexpressible(p *pair) {
 	x := entry.Newest(
 		entry.RowExtension(p.name, entry.EssentialConfig(apiconf.FromNode(p.source)), ""),
 		entry.SizeExtension(p.source.GetLargestPart()),
+		entry.HolesExtension(p.source.GetHasTransactions()),
 		entry.SettingsExtension(record.KafkaSettings(p.source.GetKafkaSettings())),
 	)
 	if x != "" && int(c.target.GetFormat()) < x.Format() {

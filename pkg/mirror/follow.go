@@ -176,6 +176,7 @@ func (s *session) openStream(ctx context.Context) (nodev1.Mirror_ReadClient, err
 	for _, p := range s.current.pairs {
 		if p.isFlowing() {
 			s.read.Offsets[p.source.GetId()] = p.next
+			s.read.Awaited = append(s.read.Awaited, p.awaited()...)
 			if rule := p.gapRule(); rule != nodev1.GapRule_GAP_RULE_UNSPECIFIED {
 				put(&s.read.Gaps, p.source.GetId(), rule)
 			}
@@ -226,6 +227,10 @@ func (s *session) write(ctx context.Context, resp *nodev1.ReadResponse, more inb
 			bindings = append(bindings, b)
 		}
 		for _, b := range resp.GetBatches() {
+			if len(b.GetOutcome()) > 0 { // it belongs to no topic
+				size += entry.CopyOverhead + len(b.GetOutcome())
+				continue
+			}
 			late = s.appendLateStart(late, b)
 			bytes += len(b.GetRecords())
 			size += entry.CopyOverhead + len(b.GetTopic()) + len(b.GetRecords()) + len(b.GetDone()) + len(b.GetRun())

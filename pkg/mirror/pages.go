@@ -73,6 +73,10 @@ func (c *cluster) readPages(ctx context.Context, leader nodev1.MirrorClient, req
 			put(&page.Cleans, id, clean)
 		}
 	}
+	for _, a := range req.GetAwaited() {
+		page := w.Page(proto.Size(a))
+		page.Awaited = append(page.Awaited, a)
+	}
 	return stream, w.CloseRequest(stream)
 }
 

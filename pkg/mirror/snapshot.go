@@ -90,6 +90,8 @@ func (s *session) copySnapshot(ctx context.Context) error {
 	if s.current.isSealed() {
 		// The last snapshot of a promotion counts only if nothing came between its comparison and its copy.
 		isDone = isDone && due == s.current && w.overtaken == ""
+		// A seal refuses further records, so each open transaction ends soon, at the latest by its timeout.
+		isDone = isDone && !due.hasOpenTransactions()
 	}
 	s.hasConsumers = s.hasConsumers || isDone
 	return nil

@@ -43,6 +43,10 @@ type Part struct {
 	NamesPartition bool
 	Spread         Spread      // the leader sets it for the bare name of a topic with several partitions
 	Kafka          *KafkaBatch // the group comes from a Kafka client; only on its first part
+
+	// CopiedFrom is set only by a mirror's target, for a part that a transaction has written in the source, and for a hole in a
+	// partition with transactions. It points to the zero value if that transaction is unknown, or has ended long ago.
+	CopiedFrom *Transaction
 }
 
 // Groups yields each group of parts, with the index of its first part.

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -99,7 +100,7 @@ func (r *Replica) Copy(ctx context.Context, source string, batches []entry.Copie
 		return ErrOutcomeUnknown
 	}
 	for i, o := range a.Outcomes {
-		switch b := &batches[i]; o.Verdict {
+		switch b := &batches[i]; cmp.Or(o.Verdict, o.Call.Verdict) {
 		case machine.Accepted, machine.Duplicate:
 		case machine.Conflict:
 			return &TopicError{Topic: b.Topic, Verdict: o.Verdict, Expected: b.First, Next: o.Parts[0].Offset}

@@ -202,6 +202,7 @@ func exportTopic(t *nodev1.BackupTopic) export.Topic {
 		LargestPart:    t.GetLargestPart(),
 
 		EndsWithErasedKey: t.GetEndsWithErasedKey(),
+		HasTransactions:   t.GetHasTransactions(),
 	}
 }
 

@@ -47,6 +47,12 @@ type (
 		Error   string   `json:"error,omitempty"`
 		Batches []Batch  `json:"batches,omitempty"`
 		Marks   []Mark   `json:"marks,omitempty"`
+		// Calls are those about Kafka's transactions.
+		Calls []Call `json:"calls,omitempty"`
+	}
+	Call struct {
+		Verdict string `json:"verdict"`
+		Says    string `json:"says"`
 	}
 	Batch struct {
 		Verdict  string               `json:"verdict"`
@@ -205,6 +211,11 @@ func (d *DumpOptions) convertEntry(e *offline.Entry) (_ *Entry, past bool) {
 	for _, m := range e.Marks {
 		if !d.ByOffset && d.covers(m.Topic) {
 			s.Marks = append(s.Marks, dumpMark(&m.Mark, m.Verdict))
+		}
+	}
+	for _, c := range e.Calls {
+		if !d.ByOffset {
+			s.Calls = append(s.Calls, Call{Verdict: c.Verdict, Says: c.Text})
 		}
 	}
 	return s, past && len(s.Batches) == 0

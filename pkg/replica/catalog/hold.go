@@ -20,6 +20,7 @@ type Hold struct {
 
 	delaysSince atomic.Pointer[time.Time]               // nil: no erasure waits for it
 	purged      atomic.Pointer[manifest.PurgedErasures] // written under Catalog.mu
+	aborted     atomic.Pointer[manifest.Aborted]        // see KeepAborted; nil: those of View
 
 	// nulls is nil unless the hold is a backup's. That has the settings of its first moment, so it must not get the tombstones
 	// that a later change of them makes. It is a pointer because a released type must stay comparable.
@@ -40,6 +41,18 @@ func (c *Catalog) HoldForBackup(description string) *Hold {
 	}
 	c.holds = append(c.holds, h)
 	return h
+}
+
+// KeepAborted makes the hold's scanners hide all records that are aborted by now, even once a purge has forgotten them. A
+// backup calls it after it has listed the open transactions, so that each abort is in one of the two. It returns ErrRestoring
+// if a purge has already come between the hold and the call.
+func (h *Hold) KeepAborted() error {
+	v := h.c.View()
+	if !v.CanShow(&h.Manifest) && h.c.Outcomes().PositionAfter > 0 {
+		return ErrRestoring
+	}
+	h.aborted.Store(&v.Aborted)
+	return nil
 }
 
 // Release ends the hold. Calling it again is harmless.
@@ -100,4 +113,11 @@ func (h *Hold) purgedErasures() *manifest.PurgedErasures {
 		return nil
 	}
 	return h.purged.Load()
+}
+
+func (h *Hold) keptAborted() manifest.Aborted {
+	if kept := h.aborted.Load(); kept != nil {
+		return *kept
+	}
+	return h.Aborted
 }

@@ -79,7 +79,11 @@ func (s *Scanner) visibility(topic uint64) manifest.Visibility {
 	} else {
 		partition.Nulls = s.c.nullsOf(topic)
 	}
-	return current.Visibility(partition).InOlderFiles(&s.view.Manifest, purged)
+	older := s.view.Manifest
+	if s.hold != nil && s.view == s.hold.View {
+		older.Aborted = s.hold.keptAborted()
+	}
+	return current.Visibility(partition).InOlderFiles(&older, purged)
 }
 
 // Advance moves past the batch that Peek has returned.

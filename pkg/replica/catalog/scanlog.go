@@ -28,11 +28,12 @@ func BatchOf(a *commitlog.Applied) pack.Batch {
 	return b
 }
 
-// Group describes an atomic group that finishes an input.
+// Group describes an atomic group that finishes an input, or belongs to a transaction.
 type Group struct {
-	Done     *record.Mark
-	IsCopied bool
-	InputID  uint64 // if IsCopied: see entry.Batch.InputID
+	Done        *record.Mark // nil with a Transaction
+	Transaction record.Transaction
+	IsCopied    bool
+	InputID     uint64 // if IsCopied: see entry.Batch.InputID
 }
 
 // storedGroup is the message in pack.Batch.Done. Two batches belong to one group if their Index and Done are equal.
@@ -50,13 +51,14 @@ func (g *storedGroup) fields(c *row.Codec) {
 	c.Bool(3, &g.IsCopied)
 	row.Int(c, 4, &g.InputID)
 	row.Int(c, 5, &g.reasonBytes)
+	row.Message(c, 6, &g.Transaction, entry.TransactionFields)
 }
 
 // GroupOf returns the group of a batch whose Done is not empty.
 func GroupOf(b *pack.Batch) (Group, error) {
 	var g storedGroup
 	err := row.Read([]byte(b.Done), &g, (*storedGroup).fields)
-	if err == nil {
+	if err == nil && g.Transaction == (record.Transaction{}) {
 		g.Done, err = entry.DecodeDone([]byte(g.done))
 	}
 	if err == nil && g.reasonBytes > 0 {
@@ -65,6 +67,16 @@ func GroupOf(b *pack.Batch) (Group, error) {
 		g.Done.Reason = string(reason[:min(uint32(len(reason)), g.reasonBytes)])
 	}
 	return g.Group, err
+}
+
+// TransactionOf returns the transaction that has written a batch, or the zero value.
+func TransactionOf(b *pack.Batch) (record.Transaction, error) {
+	var g storedGroup
+	if b.Done == "" {
+		return g.Transaction, nil
+	}
+	err := row.Read([]byte(b.Done), &g, (*storedGroup).fields)
+	return g.Transaction, err
 }
 
 // logReader reads the log's batches with their dones. One goroutine uses it.
@@ -186,19 +198,9 @@ func (r *logReader) noteSums(b *entry.Batch) {
 
 func (r *logReader) noteDones(b *entry.Batch) {
 	for from, parts := range record.Groups(b.Parts) {
-		if parts[0].Done == nil || !entry.IsOutcome(parts[0].Done) {
+		g, isStored := storedGroupOf(b, from)
+		if !isStored {
 			continue
-		}
-		g := storedGroup{at: b.PartPos[from]}
-		done := *parts[0].Done
-		if !done.Expired {
-			g.reasonBytes = uint32(len(done.Reason))
-			done.Reason = ""
-		}
-		g.done = string(entry.EncodeDone(&done))
-		if b.Copied {
-			g.IsCopied = true
-			g.InputID = b.InputID()
 		}
 		if r.dones == nil {
 			r.dones = make(map[uint32]string)
@@ -210,6 +212,29 @@ func (r *logReader) noteDones(b *entry.Batch) {
 			}
 		}
 	}
+}
+
+// storedGroupOf returns what packs keep of the group that begins at a part of b, if anything.
+func storedGroupOf(b *entry.Batch, from int) (g storedGroup, isStored bool) {
+	g.Transaction = b.Transaction(from)
+	if g.Transaction != (record.Transaction{}) {
+		return g, true
+	}
+	if b.Parts[from].Done == nil || !entry.IsOutcome(b.Parts[from].Done) {
+		return g, false
+	}
+	g.at = b.PartPos[from]
+	done := *b.Parts[from].Done
+	if !done.Expired {
+		g.reasonBytes = uint32(len(done.Reason))
+		done.Reason = ""
+	}
+	g.done = string(entry.EncodeDone(&done))
+	if b.Copied {
+		g.IsCopied = true
+		g.InputID = b.InputID()
+	}
+	return g, true
 }
 
 // Unpacked yields the log's batches at the positions [from, to) of which the rules retain anything, and ends with the first

@@ -123,6 +123,14 @@ func SettingsExtension(settings record.KafkaSettings) Extension {
 	return ""
 }
 
+// HolesExtension returns the feature that a partition needs if transactions have used it, or "".
+func HolesExtension(hasTransactions bool) Extension {
+	if hasTransactions {
+		return TransactionExtension
+	}
+	return ""
+}
+
 // NameExtension says whether the name of a topic, cursor or queue needs format 4. An absent name does not.
 func NameExtension(name string) Extension {
 	if name == "" || record.IsLegacyName(name) {
@@ -183,6 +191,8 @@ func (k *CopiedConsumer) Extension() Extension { return ConsumerExtension(&k.Pro
 func (c *TopicChange) Extension() Extension {
 	var origin Extension
 	switch {
+	case c.HasTransactions:
+		origin = TransactionExtension
 	case c.AppendOnlyFrom != 0:
 		origin = appendOnlyExtension
 	case c.IsKafka, c.KafkaSettings != "":
@@ -246,7 +256,7 @@ func markExtension(m *record.Mark) Extension {
 func partExtension(p *record.Part) (_ Extension, topic string) {
 	switch x := extrasOf(p); {
 	case p.Refused:
-	case p.Kafka != nil && (p.Kafka.Opened != 0 || p.Kafka.TransactionalID != ""):
+	case p.CopiedFrom != nil, p.Kafka != nil && (p.Kafka.Opened != 0 || p.Kafka.TransactionalID != ""):
 		return TransactionExtension, p.Topic
 	case p.Frames != nil:
 		return CompressionExtension, p.Topic

@@ -275,13 +275,31 @@ type CopiedBatch struct {
 	Done                 *record.Mark // from DecodeDone
 
 	Frames []record.Frame // the leader sets it if the copy compresses its records
+
+	// Format 5 adds the following.
+	Transaction *record.Transaction // see record.Part.CopiedFrom
+	// Outcome is from Outcome.Encode. A batch with one has only its SourceIndex and its Timestamp besides.
+	Outcome []byte
 }
 
 // IsHole reports whether the batch only takes up offsets.
 func (b *CopiedBatch) IsHole() bool { return len(b.Records) == 0 && b.Count > 0 && b.Done == nil }
 
 func (b *CopiedBatch) part() record.Part {
-	return record.Part{Topic: b.Topic, Count: b.Count, Records: b.Records, Frames: b.Frames, Conditional: true, Expected: b.First, Done: b.Done}
+	return record.Part{Topic: b.Topic, Count: b.Count, Records: b.Records, Frames: b.Frames, Conditional: true, Expected: b.First, Done: b.Done,
+		CopiedFrom: b.Transaction}
+}
+
+func (b *CopiedBatch) call(source string) *TransactionCall {
+	return &TransactionCall{Op: CopyOutcome, Time: b.Timestamp, Outcome: b.Outcome, Source: source, SourceIndex: b.SourceIndex}
+}
+
+// checkTransaction refuses a name that no outcome could have, since the records would stay open.
+func (b *CopiedBatch) checkTransaction() error {
+	if t := b.Transaction; t != nil && *t != (record.Transaction{}) && (t.ProducerID <= 0 || t.Opened == 0) {
+		return &record.InvalidError{Field: "transaction", Why: "it lacks its producer or its number"}
+	}
+	return nil
 }
 
 // checkSize lets only a single record exceed MaxBatchBytes. The source has accepted it, so max.message.bytes does not apply.
@@ -302,7 +320,14 @@ func Copy(source string, batches []CopiedBatch) ([]byte, error) {
 	recordBytes := 0
 	for i := range batches {
 		b := &batches[i]
-		if err := errors.Join(record.CheckTopic(b.Topic), b.checkSize()); err != nil {
+		if b.Outcome != nil {
+			if err := b.call(source).Check(); err != nil {
+				return nil, err
+			}
+			size += batchFixedBytes + b.call(source).Size()
+			continue
+		}
+		if err := errors.Join(record.CheckTopic(b.Topic), b.checkSize(), b.checkTransaction()); err != nil {
 			return nil, err
 		}
 		// The state machine trusts the count. A wrong one would shift every later offset of the copy.
@@ -311,7 +336,7 @@ func Copy(source string, batches []CopiedBatch) ([]byte, error) {
 		}
 		p := b.part()
 		size += CopyOverhead + len(b.Topic) + p.StoredBytes()
-		if p.Frames != nil {
+		if p.Frames != nil || p.CopiedFrom != nil {
 			size += maxExtrasBytes + frameTableSize(p.Frames)
 		}
 		recordBytes += len(b.Records)
@@ -322,6 +347,10 @@ func Copy(source string, batches []CopiedBatch) ([]byte, error) {
 	data := BeginData(make([]byte, 0, size), len(batches))
 	h := Batch{Producer: PackUUID(source), Copied: true, Parts: make([]record.Part, 1)}
 	for _, b := range batches {
+		if b.Outcome != nil {
+			data = AppendTransactionCall(data, b.call(source))
+			continue
+		}
 		h.PrincipalHash = b.SourceID
 		h.Count = b.Count
 		h.Timestamp = b.Timestamp

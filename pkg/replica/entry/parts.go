@@ -31,7 +31,7 @@ const (
 
 	partFixedBytes    = 1 + 1 + 4 + 4
 	maxConditionBytes = 1 + 3*2 + 9*11
-	maxExtrasBytes    = 1 + 6*2 + 4*11 + 4 + 6 // a spread is smaller than the fields of Kafka, which it excludes
+	maxExtrasBytes    = 1 + 6*2 + 4*11 + 4 + 6 + 3 // a spread is smaller than the fields of Kafka, which it excludes
 )
 
 func conditionFields(k *record.KeyCondition, c *row.Codec) {
@@ -65,7 +65,10 @@ type partExtras struct {
 	sequence       uint32
 	hasPredecessor bool
 	principal      uint64
-	opened         uint64 // from format 5 on
+
+	// From format 5 on, a part in a transaction has opened. A copy of one has isCopied, and the producer without isKafka.
+	opened   uint64
+	isCopied bool
 }
 
 func extrasOf(p *record.Part) partExtras {
@@ -86,6 +89,11 @@ func extrasOf(p *record.Part) partExtras {
 		x.principal = k.Principal
 		x.opened = k.Opened
 	}
+	if t := p.CopiedFrom; t != nil {
+		x.isCopied = true
+		x.producer = uint64(t.ProducerID) + 1
+		x.opened = t.Opened
+	}
 	return x
 }
 
@@ -105,6 +113,7 @@ func (x *partExtras) fields(c *row.Codec) {
 	c.Bool(13, &x.spread.IsDeclined)
 	c.Bool(14, &x.isCompressed)
 	row.Int(c, 15, &x.opened)
+	c.Bool(16, &x.isCopied)
 }
 
 func (x *partExtras) append(dst []byte) []byte {
@@ -134,6 +143,9 @@ func (f *Fields) extras(p *record.Part) error {
 			ProducerID: int64(x.producer - 1), Epoch: int16(x.epoch), Sequence: int32(x.sequence),
 			HasPredecessor: x.hasPredecessor, Principal: x.principal, Opened: x.opened,
 		}
+	}
+	if x.isCopied {
+		p.CopiedFrom = &record.Transaction{ProducerID: int64(x.producer - 1), Opened: x.opened}
 	}
 	if p.Done != nil {
 		p.Done.Span = x.span
@@ -352,6 +364,7 @@ func (h *Batch) decodeParts(body []byte) error {
 		if p.Frames == nil {
 			p.Records = f.Take(int(f.U32()))
 		}
+		f.Short = f.Short || p.CopiedFrom != nil && !h.Copied
 		h.PartPos = append(h.PartPos, h.Pos+uint32(len(body)-len(f.Rest)-p.StoredBytes()))
 		h.Parts = append(h.Parts, p)
 	}

@@ -64,6 +64,9 @@ type TopicChange struct {
 	FromSettings record.KafkaSettings
 
 	Checked *CutCheck // Trim, in a topic with keys and partitions
+
+	// HasTransactions is for an import's Create of a partition in which aborts may have left holes.
+	HasTransactions bool
 }
 
 func (c *TopicChange) String() string {
@@ -150,11 +153,12 @@ func (c *TopicChange) fields(codec *row.Codec) {
 	row.Message(codec, 15, &c.FromConfig, TopicConfigFields)
 	codec.String(16, (*string)(&c.FromSettings))
 	row.Optional(codec, 17, &c.Checked, (*CutCheck).fields)
+	codec.Bool(18, &c.HasTransactions)
 }
 
 // NeedsTables reports whether only format 3 can store c.
 func (c *TopicChange) NeedsTables() bool {
-	return c.Op == Trim || c.IsKafka || c.KafkaSettings != "" || (c.Fields|c.Config.NonZero())&^storedTopicFields != 0
+	return c.Op == Trim || c.IsKafka || c.HasTransactions || c.KafkaSettings != "" || (c.Fields|c.Config.NonZero())&^storedTopicFields != 0
 }
 
 // Floor makes all topics with the retention age Age drop their records below Position.

@@ -182,6 +182,9 @@ func (h *Batch) OutcomePos() uint32 { return h.Pos + outcomeAt }
 
 // Transaction returns the transaction of a batch's part, or the zero value. In an atomic group, only the first part has one.
 func (h *Batch) Transaction(part int) record.Transaction {
+	if t := h.Parts[part].CopiedFrom; t != nil {
+		return *t
+	}
 	if k := h.Parts[part].Kafka; k != nil && k.Opened != 0 {
 		return record.Transaction{ProducerID: k.ProducerID, Opened: k.Opened}
 	}

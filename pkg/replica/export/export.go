@@ -55,7 +55,8 @@ import (
 // Version 4 has the layout of version 3. Its number tells an older program that a message has a field of format 4.
 // Pages of settled letters, which cover no offsets, precede the other pages of their queue.
 //
-// Version 5 has the same layout again. A topic may have LogAppendTime and EndsWithErasedKey.
+// Version 5 has the same layout again. A topic may have LogAppendTime and EndsWithErasedKey. With HasTransactions, it may
+// have holes even without keys.
 // In a topic with a LargestPart, a batch of one record may exceed 1 MiB up to that size.
 const (
 	magic         = "LOGDEXP1"

@@ -28,10 +28,15 @@ type Topic struct {
 	LargestPart    uint32        // no batch of the export is larger; 0: none exceeds 1 MiB
 	// EndsWithErasedKey says that the last record is the tombstone of an erased key, which may expire although it is the last.
 	EndsWithErasedKey bool
+	// HasTransactions says that aborted and open transactions may have left holes.
+	HasTransactions bool
 }
 
 // extension returns a feature of t that needs format 4 or 5.
 func (t *Topic) extension() entry.Extension {
+	if t.HasTransactions {
+		return entry.TransactionExtension
+	}
 	if t.EndsWithErasedKey {
 		return entry.TombstonesExtension
 	}
@@ -54,9 +59,9 @@ func (t *Topic) checkSize(size int, count uint32) error {
 // checkRecords returns an error unless an import can append e to t.
 func (t *Topic) checkRecords(e *Batch) error {
 	hasKeys := t.Config.Keys != record.NoKeys
-	// Only compaction leaves holes. Any other would hide lost records.
+	// Only compaction and transactions leave holes. Any other would hide lost records.
 	isHole := len(e.Records) == 0 && e.Count > 0
-	if isHole && hasKeys && e.FirstOffset >= t.Floor {
+	if isHole && (hasKeys || t.HasTransactions) && e.FirstOffset >= t.Floor {
 		return nil
 	}
 	if !hasKeys && record.TombstoneEnd(e.Records) > 0 {
@@ -159,6 +164,7 @@ func (t *Topic) fields(c *row.Codec) {
 	row.Int(c, 12, &t.LargestPart)
 	c.Bool(13, &t.EndsWithErasedKey)
 	row.Int(c, 14, &t.RevivedBefore)
+	c.Bool(15, &t.HasTransactions)
 }
 
 func appendTopic(b []byte, t Topic, v uint32) []byte {

@@ -2,6 +2,7 @@ package machine
 
 import (
 	"github.com/logd-io/logd/pkg/commitlog"
+	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
@@ -32,7 +33,7 @@ func (s *Salvage) applyEchoes(b *entry.Batch, accepted []commitlog.Applied) ([]c
 		}
 		p := b.PartOf(&e)
 		s.names[accepted[0].Link.Topic] = p.Topic
-		if _, err := s.append(&accepted[0], p); err != nil {
+		if _, err := s.append(&accepted[0], p, record.Transaction{}); err != nil {
 			return nil, err
 		}
 		accepted = accepted[1:]

@@ -95,7 +95,7 @@ func (m *Machine) decideCopy(b *entry.Batch, index uint64, result *Result) Outco
 	l, link := s.linkTo(b.Producer)
 	o := PartOutcome{Offset: p.Expected}
 	isBelowFloor := b.IsHole() && b.SourceIndex() == 0
-	isCompacted := b.IsHole() && b.SourceIndex() != 0
+	isCompacted := b.IsHole() && b.SourceIndex() != 0 && p.CopiedFrom == nil
 	switch t := s.byName(p.Topic); {
 	case l.State != entry.Follow:
 		// A mirror that still runs after a promotion would put its records among this cluster's own.
@@ -114,6 +114,7 @@ func (m *Machine) decideCopy(b *entry.Batch, index uint64, result *Result) Outco
 		if isBelowFloor && !t.canSkip(p.Count) { // the source's floor has risen during the fill
 			m.beginFill(s.byID.Edit(t.ID), entry.Boundary{}, t.Next+record.Offset(p.Count))
 		}
+		m.copyTransaction(link, t.ID, b, result)
 		m.accept(t, b, 0, index, result)
 		s.noteCopyOrder(b)
 		m.copyDone(link, b, result)

@@ -150,7 +150,8 @@ func (m *Machine) syncConsumer(link int, k *entry.CopiedConsumer, result *Result
 func (m *Machine) copyDone(link int, b *entry.Batch, result *Result) {
 	s := m.topics
 	done := b.Parts[0].Done
-	isUnknown := b.SourceIndex() == 0 || b.IsHole() // compaction removes a done with its outputs
+	isAborted := b.IsHole() && b.Transaction(0) != record.Transaction{}
+	isUnknown := b.SourceIndex() == 0 || b.IsHole() && !isAborted // compaction removes a done with its outputs
 	if done == nil && !isUnknown {
 		return
 	}

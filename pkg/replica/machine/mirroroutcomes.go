@@ -7,6 +7,24 @@ import (
 	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
+// copyTransaction precedes the append of a copied batch to the partition with that id. The records of a transaction are open in
+// the copy too, until its outcome arrives. So a promotion at any moment finds whole transactions (T7).
+func (m *Machine) copyTransaction(link int, id uint64, b *entry.Batch, result *Result) {
+	s := m.topics
+	p := &b.Parts[0]
+	if p.CopiedFrom == nil {
+		return
+	}
+	s.useTransactions(id, result)
+	switch {
+	case *p.CopiedFrom == record.Transaction{}: // no outcome will bring its offsets
+		s.doubt(link)
+	case !b.IsHole():
+		// The source has bounded the open ranges, and a refusal would stop the copy.
+		m.openRecords(s.byID.Edit(id), *p.CopiedFrom, p.Count, 0)
+	}
+}
+
 // copyOutcome ends a transaction of a mirror's source in the copies, and moves their cursors. Repeating it is harmless: it finds
 // no open records then, and the cursors go by the rules of copyDone.
 func (m *Machine) copyOutcome(b *entry.Batch, result *Result) Verdict {
@@ -25,7 +43,9 @@ func (m *Machine) copyOutcome(b *entry.Batch, result *Result) Verdict {
 		return Accepted
 	}
 	m.decideRecords(b, &o, partitions, result)
-	if len(o.Offsets) > 0 {
+	if b.Call.SourceIndex == 0 { // the source has inferred the outcome, whose offsets it no longer has
+		s.doubt(link)
+	} else if len(o.Offsets) > 0 {
 		m.copyOffsets(link, b.Call.SourceIndex, o.Offsets, result)
 	}
 	return Accepted

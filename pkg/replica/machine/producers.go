@@ -15,11 +15,12 @@ const maxProducers = 4096
 type Outcome struct {
 	Verdict Verdict
 	Count   uint32
-	Want    uint64            // gap: the sequence that has to come next
-	Epoch   uint32            // fenced: the current epoch
-	Parts   []PartOutcome     // the outcomes of the batch's parts, if accepted, duplicate or copied
-	Marks   []Verdict         // the verdicts on the batch's marks, if it has any
-	Call    TransactionResult // for a call about a transaction
+	Want    uint64        // gap: the sequence that has to come next
+	Epoch   uint32        // fenced: the current epoch
+	Parts   []PartOutcome // the outcomes of the batch's parts, if accepted, duplicate or copied
+	Marks   []Verdict     // the verdicts on the batch's marks, if it has any
+	HasCall bool          // the batch is a call about a transaction
+	Call    TransactionResult
 }
 
 // rememberedBatch is one appended batch of a producer.

@@ -44,6 +44,9 @@ func (t *Topic) StablePosition() record.Position {
 	return math.MaxUint64
 }
 
+// hasTransactions reports whether aborts may have left holes in t, which may be nil.
+func (t *Topic) hasTransactions() bool { return t != nil && t.Transactions.IsUsed }
+
 // HasOpenRecords reports whether readers of the partition wait for a transaction.
 func (t *Topic) HasOpenRecords() bool { return t.Transactions.Open != manifest.OpenRanges{} }
 

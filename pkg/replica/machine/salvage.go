@@ -18,6 +18,8 @@ type Salvage struct {
 	HasLostChanges bool
 	// Recreated are the queues whose creation is lost. They have the default settings, and are paused.
 	Recreated []record.Consumer
+	// Aborted is set by Finish.
+	Aborted []AbortedRecords
 
 	m       *Machine
 	limits  entry.Limits
@@ -27,6 +29,8 @@ type Salvage struct {
 
 	retired    map[retiredEpoch]bool
 	lacksEpoch map[record.Consumer]bool // an entry has given them a new one, which no mark has shown yet
+
+	transactions salvagedTransactions
 }
 
 // NewSalvage continues with m. limits apply if it has to switch the format. names has the topics' names by id, and gets those
@@ -66,6 +70,7 @@ func (s *Salvage) begin(index, term uint64) {
 func (s *Salvage) Lost(index, term uint64, accepted []commitlog.Applied, records [][]byte) error {
 	s.begin(index, term)
 	s.m.producers = newProducers(maxProducers) // their sequences have a gap
+	s.transactions.lastLost = index
 	if len(accepted) == 0 {
 		// An entry without records may have been any change, such as the creation of a topic, which takes an id.
 		s.HasLostChanges = true
@@ -76,9 +81,11 @@ func (s *Salvage) Lost(index, term uint64, accepted []commitlog.Applied, records
 		}
 	}
 	for i := range accepted {
-		if _, err := s.append(&accepted[i], &record.Part{Count: accepted[i].Count, Records: records[i]}); err != nil {
+		t, err := s.append(&accepted[i], &record.Part{Count: accepted[i].Count, Records: records[i]}, record.Transaction{})
+		if err != nil {
 			return err
 		}
+		s.noteLostPart(t, &accepted[i])
 	}
 	return nil
 }
@@ -96,6 +103,9 @@ func (s *Salvage) Apply(index, term uint64, data []byte, accepted []commitlog.Ap
 		}
 		s.needExtension(b.Extension())
 		s.applyCommit(b.Offsets)
+		if failed == nil {
+			accepted, failed = s.applyCall(b, accepted)
+		}
 		for _, mark := range b.Marks {
 			s.applyMark(mark, mark.Action == record.Lease, 0) // only a leader writes a lease
 		}
@@ -139,7 +149,7 @@ func (s *Salvage) applyPart(b *entry.Batch, from, i int, accepted []commitlog.Ap
 func (s *Salvage) applyPiece(b *entry.Batch, from, i int, p *record.Part, a *commitlog.Applied) error {
 	m := s.m
 	s.names[a.Link.Topic] = p.Topic
-	t, err := s.append(a, p)
+	t, err := s.append(a, p, b.Transaction(from))
 	if t == nil {
 		return err
 	}
@@ -165,8 +175,9 @@ func (s *Salvage) applyPiece(b *entry.Batch, from, i int, p *record.Part, a *com
 	return nil
 }
 
-// append gives a part the position and offset that the index has. It returns the topic, or nil until topics are enabled.
-func (s *Salvage) append(a *commitlog.Applied, p *record.Part) (*Topic, error) {
+// append gives a part the position and offset that the index has. name is its transaction, if it has one. It
+// returns the topic, or nil for an outcome and until topics are enabled.
+func (s *Salvage) append(a *commitlog.Applied, p *record.Part, name record.Transaction) (*Topic, error) {
 	m := s.m
 	if a.FirstOffset != uint64(m.Next) {
 		// Going on would give all later records other positions than they were acknowledged with.
@@ -180,6 +191,11 @@ func (s *Salvage) append(a *commitlog.Applied, p *record.Part) (*Topic, error) {
 	if !m.HasTopics() {
 		s.Upgrade()
 	}
+	if a.Link.Topic == record.OutcomesTopicID {
+		s.applyOutcome(a, p.Records)
+		m.Bytes += uint64(a.Len)
+		return nil, nil
+	}
 	if record.IsLarge(int(a.Len)) {
 		s.needExtension(entry.LargeExtension, "")
 	}
@@ -191,7 +207,9 @@ func (s *Salvage) append(a *commitlog.Applied, p *record.Part) (*Topic, error) {
 		return nil, fmt.Errorf("the offset index has offset %d of topic %q, where %d must come next", a.Link.Offset, t.Name, t.Next)
 	}
 	m.startAt(t, record.Offset(a.Link.Offset))
-	isCompacted := a.Len == 0 && !t.canSkip(a.Count)
+	t = m.topics.byID.Edit(t.ID)
+	s.notePart(t, p, name)
+	isCompacted := a.Len == 0 && !t.canSkip(a.Count) && !t.Transactions.IsUsed
 	if isCompacted || p.If != nil || record.TombstoneEnd(p.Records) > 0 {
 		s.needKeys(t.ID, record.KeysHistory)
 	}
@@ -269,6 +287,7 @@ func (s *Salvage) Finish(index, term uint64) (unnamed []string) {
 	s.Upgrade()
 	s.replaceProvisionalIDs()
 	s.forgetChecks()
+	s.finishTransactions()
 	s.m.kafkaProducers = newKafkaProducers() // a salvage follows no sequences, so each row would refuse its producer's next batch
 	for t := range s.m.Topics() {
 		if s.unnamed[t.ID] {

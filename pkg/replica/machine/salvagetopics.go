@@ -67,6 +67,7 @@ func (s *Salvage) topicWithID(id uint64) *Topic {
 	default: // a name gets a new id only after its topic was deleted
 		// Other partitions stay, since their offsets are not needed. An operator can trim them, but could not bring them back.
 		all.removeConsumers(slices.Collect(all.consumersOf(t.Name)), new(Result))
+		s.m.abortAllIn(namesake.ID)
 		all.remove(namesake)
 		if all.Format >= entry.FormatTables {
 			all.packs.RequestPurge(s.m.Applied, s.m.Next)

@@ -290,6 +290,7 @@ func (m *Machine) createTopic(c *entry.TopicChange) Verdict {
 	if c.Config.AppendOnly {
 		t.AppendOnlyFrom = max(c.First, c.AppendOnlyFrom)
 	}
+	t.Transactions.IsUsed = c.HasTransactions
 	s.adoptCompression(c.Name)
 	return Accepted
 }

@@ -92,7 +92,7 @@ func (m *Machine) OutcomeFor(c *entry.TransactionCall) []byte {
 // decideCall returns the verdict on a call about a transaction, and carries it out. Outcome.Marks has a verdict for each
 // partition or offset, if the call has got that far.
 func (m *Machine) decideCall(b *entry.Batch, result *Result) Outcome {
-	var o Outcome
+	o := Outcome{HasCall: true}
 	c := b.Call
 	switch c.Op {
 	case entry.InitProducer:

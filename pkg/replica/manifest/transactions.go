@@ -80,6 +80,20 @@ func (x OpenRanges) From(offset record.Offset) iter.Seq[OpenRange] {
 	}
 }
 
+// FirstOfEach yields the first range of each transaction, in order.
+func (x OpenRanges) FirstOfEach(yield func(OpenRange) bool) {
+	if x.set == nil {
+		return
+	}
+	isKnown := make(map[record.Transaction]bool)
+	for r := range x.From(0) {
+		if !isKnown[r.Transaction] && !yield(r) {
+			return
+		}
+		isKnown[r.Transaction] = true
+	}
+}
+
 // Has reports whether the record at an offset is open.
 func (x OpenRanges) Has(offset record.Offset) (isOpen bool) {
 	if x.set == nil || offset < x.set.first.From {

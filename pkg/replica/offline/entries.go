@@ -24,7 +24,8 @@ type Entry struct {
 	Servers []raftstore.Peer // the members of a configuration
 	Batches []Batch          // the batches of a data entry, except batches of marks
 	Marks   []Mark           // the marks of a data entry, both from batches of marks and from parts
-	Err     error            // why it could not be decoded or decided; nil on success
+	Calls   []Call
+	Err     error // why it could not be decoded or decided; nil on success
 
 	control   entry.Control
 	isRefused bool // the state machine has refused the whole control entry
@@ -167,8 +168,19 @@ func (r *replayer) entry(f *commitlog.Frame) *Entry {
 	return e
 }
 
+// Call is a call about a Kafka transaction.
+type Call struct {
+	Text    string
+	Verdict string
+
+	outcomePos uint32
+}
+
 // add appends the parts and marks of the batch h.
 func (e *Entry) add(h *entry.Batch) {
+	if h.Call != nil {
+		e.Calls = append(e.Calls, Call{Text: h.Call.String(), Verdict: VerdictUnknown, outcomePos: h.OutcomePos()})
+	}
 	for _, m := range h.Marks {
 		e.Marks = append(e.Marks, Mark{m, VerdictUnknown})
 	}
@@ -227,7 +239,16 @@ func (r *replayer) decide(e *Entry, typ raft.LogType) {
 	batches := e.Batches
 	marks := e.Marks
 	accepted := result.Accepted
+	calls := e.Calls
 	for _, outcome := range result.Outcomes {
+		if outcome.HasCall {
+			calls[0].Verdict = outcome.Call.Verdict.String()
+			if len(accepted) > 0 && accepted[0].Pos == calls[0].outcomePos {
+				accepted = accepted[1:]
+			}
+			calls = calls[1:]
+			continue
+		}
 		for _, v := range outcome.Marks {
 			marks[0].Verdict = v.String()
 			marks = marks[1:]

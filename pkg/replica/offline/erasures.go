@@ -82,10 +82,13 @@ func (s Records) Visible(b *Batch) []byte {
 		if s.records != nil {
 			t, _ := s.records.m.TopicByID(b.TopicID)
 			rule.Nulls = t.Keys.Nulls
+			rule.Aborted = s.records.hidden()
 		}
 		hidden := record.Batch{First: b.FirstOffset, Count: b.Count, Records: b.Records}
 		rule.Visibility(b.TopicID).Show(&hidden)
 		return hidden.Records
+	case b.Part.Kafka != nil && b.Part.Kafka.Opened != 0: // it may repeat an aborted batch
+		return nil
 	case len(s.erased) == 0:
 		return b.Records
 	case s.records != nil:

@@ -291,6 +291,7 @@ func (i *importer) createTopics() error {
 	for _, t := range slices.SortedFunc(slices.Values(topics), func(a, b export.Topic) int { return cmp.Compare(a.ID, b.ID) }) {
 		c := entry.TopicChange{
 			Op: entry.Create, Name: t.Name, ID: t.ID, Config: t.Config, KafkaSettings: t.KafkaSettings, First: t.First, Time: i.x.Header.MadeAt,
+			HasTransactions: t.HasTransactions,
 		}
 		i.topics[t.Name] = t
 		if t.Config.AppendOnly {

@@ -26,6 +26,9 @@ type records struct {
 	spares   func() []pack.Found          // the chunks of the packs that no run names
 	deleted  map[pack.KeyID]record.Offset // the newest tombstones that compaction has used, as far as the log has them; nil: not read yet
 
+	aborts       map[record.Transaction]bool // the transactions whose abort is in the log; nil: not read yet
+	hiddenRanges *manifest.Aborted           // see hidden; nil: not computed yet
+
 	packedOnly uint64 // how many records losses has read below the log's start
 
 	salvaged *Salvage // if set, the runs also cover the log, which may be corrupt
@@ -93,6 +96,9 @@ func (r *records) walkRun(run *storedRun, from record.Position, wants func(topic
 			return err
 		}
 		filtered, err := r.withoutDeleted(visit)
+		if err == nil {
+			filtered, err = r.withoutAborted(filtered)
+		}
 		if err != nil {
 			return err
 		}
@@ -248,6 +254,9 @@ func (s Records) Packed(topic string, from record.Offset, each func(topic, file 
 		r.reportFaults(run, true)
 		file := pack.Name(run.Index)
 		err := r.walkChunks(run.readable, max(begin, run.From), min(run.To, r.o.logStart()), wants, retainedOnly(r.rules(s.erased), func(b *pack.Batch) error {
+			if b.Topic == record.OutcomesTopicID {
+				return nil
+			}
 			t, _ := r.m.TopicByID(b.Topic)
 			return each(t.Name, file, b)
 		}))
@@ -266,11 +275,13 @@ func (r *records) packedPosition(topic uint64, offset record.Offset) record.Posi
 	return 0
 }
 
-// rules returns the rules of the state, with other erasures.
+// rules returns the rules of the state, with other erasures. Open records count as aborted.
 func (r *records) rules(erased manifest.Erasures) manifest.Rules {
+	hidden := r.hidden()
 	return manifest.Rules(func(topic uint64) manifest.Rule {
 		rule := r.m.Rule(topic)
 		rule.Erased = erased
+		rule.Aborted = hidden
 		return rule
 	}).Frozen()
 }

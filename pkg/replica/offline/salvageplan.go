@@ -18,7 +18,7 @@ import (
 
 // Salvage is what is left of a node with a corrupt log. Its exported fields say what is lost.
 type Salvage struct {
-	Lost []Loss // these records become placeholders
+	Lost []Loss // these records become placeholders, or holes if a transaction may have written them
 
 	// Entries are the lost entries whose effects no checkpoint has. Without any, the following fields are zero.
 	Entries []LostEntries
@@ -215,8 +215,9 @@ func (s *Salvage) hasSuccessors(run *storedRun) bool {
 func (s *Salvage) findLosses() error {
 	r := s.records
 	r.onLost = retainedOnly(r.rules(nil), func(b *pack.Batch) error {
-		t, _ := r.m.TopicByID(b.Topic)
-		s.Lost = append(s.Lost, Loss{Topic: t.Name, First: b.First, Next: b.Next(), HasKeys: t.HasKeys()})
+		if t, isTopic := r.m.TopicByID(b.Topic); isTopic && !b.IsHole() { // abortedLosses has the rest
+			s.Lost = append(s.Lost, Loss{Topic: t.Name, First: b.First, Next: b.Next(), HasKeys: t.HasKeys()})
+		}
 		return nil
 	})
 	gaps, err := r.losses()
@@ -231,7 +232,7 @@ func (s *Salvage) findLosses() error {
 			}
 		}
 	}
-	s.Lost = joinLosses(append(s.Lost, gaps...))
+	s.Lost = joinLosses(slices.Concat(s.Lost, gaps, s.abortedLosses()))
 	return nil
 }
 

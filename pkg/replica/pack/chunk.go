@@ -45,7 +45,7 @@ type Batch struct {
 	Topic       uint64
 	Index       uint64 // of its entry
 	BytesBefore uint64 // as commitlog.Link.Bytes; it stays when the batch is cut
-	Done        string // the input that its atomic group finishes, as package catalog encodes it
+	Done        string // the input that its atomic group finishes, or its transaction, as package catalog encodes it
 
 	// Compressed, unless nil, stands in for Records, and the batch is no hole. Only Flush and Verify accept such a batch.
 	Compressed *Compressed

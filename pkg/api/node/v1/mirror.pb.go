@@ -568,9 +568,12 @@ type MirrorTopic struct {
 	DoubtfulBefore uint64 `protobuf:"varint,28,opt,name=doubtful_before,json=doubtfulBefore,proto3" json:"doubtful_before,omitempty"`
 	RevivedBefore  uint64 `protobuf:"varint,29,opt,name=revived_before,json=revivedBefore,proto3" json:"revived_before,omitempty"`
 	// A log.v1.Compression.
-	Compression   uint32 `protobuf:"varint,31,opt,name=compression,proto3" json:"compression,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Compression uint32 `protobuf:"varint,31,opt,name=compression,proto3" json:"compression,omitempty"`
+	// From format 5 on: a transaction has used it, so it may have holes.
+	HasTransactions bool               `protobuf:"varint,32,opt,name=has_transactions,json=hasTransactions,proto3" json:"has_transactions,omitempty"`
+	Open            []*OpenTransaction `protobuf:"bytes,33,rep,name=open,proto3" json:"open,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *MirrorTopic) Reset() {
@@ -818,6 +821,20 @@ func (x *MirrorTopic) GetCompression() uint32 {
 		return x.Compression
 	}
 	return 0
+}
+
+func (x *MirrorTopic) GetHasTransactions() bool {
+	if x != nil {
+		return x.HasTransactions
+	}
+	return false
+}
+
+func (x *MirrorTopic) GetOpen() []*OpenTransaction {
+	if x != nil {
+		return x.Open
+	}
+	return nil
 }
 
 // MirrorCompaction is how far a topic with keys is compacted.
@@ -1128,7 +1145,9 @@ type ReadRequest struct {
 	// may have missed a tombstone.
 	Cleans map[uint64]uint64 `protobuf:"bytes,8,rep,name=cleans,proto3" json:"cleans,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	// As in DescribeRequest.
-	Format        uint32 `protobuf:"varint,9,opt,name=format,proto3" json:"format,omitempty"`
+	Format uint32 `protobuf:"varint,9,opt,name=format,proto3" json:"format,omitempty"`
+	// The transactions that are open in the copies. The stream brings their outcomes.
+	Awaited       []*AwaitedTransaction `protobuf:"bytes,10,rep,name=awaited,proto3" json:"awaited,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1226,6 +1245,13 @@ func (x *ReadRequest) GetFormat() uint32 {
 	return 0
 }
 
+func (x *ReadRequest) GetAwaited() []*AwaitedTransaction {
+	if x != nil {
+		return x.Awaited
+	}
+	return nil
+}
+
 type ReadResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The newer topics that have their first batch here: name, id and settings.
@@ -1299,7 +1325,12 @@ type MirrorBatch struct {
 	InputTopicId uint64 `protobuf:"varint,9,opt,name=input_topic_id,json=inputTopicId,proto3" json:"input_topic_id,omitempty"`
 	// With a stream's first done since a queue was created or rewound: the queue at that
 	// time, as a `copied consumer`.
-	Run           []byte `protobuf:"bytes,10,opt,name=run,proto3" json:"run,omitempty"`
+	Run []byte `protobuf:"bytes,10,opt,name=run,proto3" json:"run,omitempty"`
+	// It is set for the records of a transaction, which are open until its outcome, and for the holes of a topic with
+	// transactions. It is empty if the transaction is unknown, or has ended long ago. It has no first_offset.
+	Transaction *OpenTransaction `protobuf:"bytes,11,opt,name=transaction,proto3" json:"transaction,omitempty"`
+	// How a transaction has ended, as package entry encodes it. Such a batch has only an index and a timestamp besides.
+	Outcome       []byte `protobuf:"bytes,12,opt,name=outcome,proto3" json:"outcome,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1400,6 +1431,20 @@ func (x *MirrorBatch) GetInputTopicId() uint64 {
 func (x *MirrorBatch) GetRun() []byte {
 	if x != nil {
 		return x.Run
+	}
+	return nil
+}
+
+func (x *MirrorBatch) GetTransaction() *OpenTransaction {
+	if x != nil {
+		return x.Transaction
+	}
+	return nil
+}
+
+func (x *MirrorBatch) GetOutcome() []byte {
+	if x != nil {
+		return x.Outcome
 	}
 	return nil
 }
@@ -1690,11 +1735,65 @@ func (*StartTopicResponse) Descriptor() ([]byte, []int) {
 	return file_node_v1_mirror_proto_rawDescGZIP(), []int{15}
 }
 
+// AwaitedTransaction is a transaction that is open in a copy.
+type AwaitedTransaction struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The id of the copy's topic in the source.
+	TopicId       uint64           `protobuf:"varint,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	Transaction   *OpenTransaction `protobuf:"bytes,2,opt,name=transaction,proto3" json:"transaction,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AwaitedTransaction) Reset() {
+	*x = AwaitedTransaction{}
+	mi := &file_node_v1_mirror_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AwaitedTransaction) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AwaitedTransaction) ProtoMessage() {}
+
+func (x *AwaitedTransaction) ProtoReflect() protoreflect.Message {
+	mi := &file_node_v1_mirror_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AwaitedTransaction.ProtoReflect.Descriptor instead.
+func (*AwaitedTransaction) Descriptor() ([]byte, []int) {
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *AwaitedTransaction) GetTopicId() uint64 {
+	if x != nil {
+		return x.TopicId
+	}
+	return 0
+}
+
+func (x *AwaitedTransaction) GetTransaction() *OpenTransaction {
+	if x != nil {
+		return x.Transaction
+	}
+	return nil
+}
+
 var File_node_v1_mirror_proto protoreflect.FileDescriptor
 
 const file_node_v1_mirror_proto_rawDesc = "" +
 	"\n" +
-	"\x14node/v1/mirror.proto\x12\anode.v1\"\xb5\x03\n" +
+	"\x14node/v1/mirror.proto\x12\anode.v1\x1a\x12node/v1/node.proto\"\xb5\x03\n" +
 	"\x0fDescribeRequest\x12\x1a\n" +
 	"\bpatterns\x18\x01 \x03(\tR\bpatterns\x12<\n" +
 	"\x06copied\x18\x02 \x03(\v2$.node.v1.DescribeRequest.CopiedEntryR\x06copied\x129\n" +
@@ -1738,7 +1837,7 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\rnext_topic_id\x18\x04 \x01(\x04R\vnextTopicId\x12\x18\n" +
 	"\aversion\x18\x05 \x01(\x04R\aversion\x12\x18\n" +
 	"\areached\x18\x06 \x01(\x04R\areached\x12\x14\n" +
-	"\x05exact\x18\a \x01(\bR\x05exact\"\x97\n" +
+	"\x05exact\x18\a \x01(\bR\x05exact\"\xf0\n" +
 	"\n" +
 	"\vMirrorTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
@@ -1777,7 +1876,9 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\flargest_part\x18\x1b \x01(\rR\vlargestPart\x12'\n" +
 	"\x0fdoubtful_before\x18\x1c \x01(\x04R\x0edoubtfulBefore\x12%\n" +
 	"\x0erevived_before\x18\x1d \x01(\x04R\rrevivedBefore\x12 \n" +
-	"\vcompression\x18\x1f \x01(\rR\vcompression\x1a?\n" +
+	"\vcompression\x18\x1f \x01(\rR\vcompression\x12)\n" +
+	"\x10has_transactions\x18  \x01(\bR\x0fhasTransactions\x12,\n" +
+	"\x04open\x18! \x03(\v2\x18.node.v1.OpenTransactionR\x04open\x1a?\n" +
 	"\x11CursorCleansEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\x1a@\n" +
@@ -1819,7 +1920,7 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"partitions\x18\x10 \x01(\rR\n" +
 	"partitions\x120\n" +
 	"\x14compaction_lag_nanos\x18\x11 \x01(\x03R\x12compactionLagNanos\x12 \n" +
-	"\vcompression\x18\x12 \x01(\rR\vcompression\"\xaa\x04\n" +
+	"\vcompression\x18\x12 \x01(\rR\vcompression\"\xe1\x04\n" +
 	"\vReadRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1a\n" +
@@ -1830,7 +1931,9 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\twith_jobs\x18\x06 \x01(\bR\bwithJobs\x122\n" +
 	"\x04gaps\x18\a \x03(\v2\x1e.node.v1.ReadRequest.GapsEntryR\x04gaps\x128\n" +
 	"\x06cleans\x18\b \x03(\v2 .node.v1.ReadRequest.CleansEntryR\x06cleans\x12\x16\n" +
-	"\x06format\x18\t \x01(\rR\x06format\x1a:\n" +
+	"\x06format\x18\t \x01(\rR\x06format\x125\n" +
+	"\aawaited\x18\n" +
+	" \x03(\v2\x1b.node.v1.AwaitedTransactionR\aawaited\x1a:\n" +
 	"\fOffsetsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\x1aI\n" +
@@ -1842,7 +1945,7 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"l\n" +
 	"\fReadResponse\x12,\n" +
 	"\x06topics\x18\x01 \x03(\v2\x14.node.v1.MirrorTopicR\x06topics\x12.\n" +
-	"\abatches\x18\x02 \x03(\v2\x14.node.v1.MirrorBatchR\abatches\"\x91\x02\n" +
+	"\abatches\x18\x02 \x03(\v2\x14.node.v1.MirrorBatchR\abatches\"\xe7\x02\n" +
 	"\vMirrorBatch\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12!\n" +
@@ -1854,7 +1957,9 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\x04done\x18\b \x01(\fR\x04done\x12$\n" +
 	"\x0einput_topic_id\x18\t \x01(\x04R\finputTopicId\x12\x10\n" +
 	"\x03run\x18\n" +
-	" \x01(\fR\x03run\"\xca\x01\n" +
+	" \x01(\fR\x03run\x12:\n" +
+	"\vtransaction\x18\v \x01(\v2\x18.node.v1.OpenTransactionR\vtransaction\x12\x18\n" +
+	"\aoutcome\x18\f \x01(\fR\aoutcome\"\xca\x01\n" +
 	"\vCopyRequest\x12\x16\n" +
 	"\x06source\x18\x01 \x01(\tR\x06source\x12.\n" +
 	"\abatches\x18\x02 \x03(\v2\x14.node.v1.MirrorBatchR\abatches\x128\n" +
@@ -1872,7 +1977,10 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\x11StartTopicRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\"\x14\n" +
-	"\x12StartTopicResponse*\x8d\x01\n" +
+	"\x12StartTopicResponse\"k\n" +
+	"\x12AwaitedTransaction\x12\x19\n" +
+	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12:\n" +
+	"\vtransaction\x18\x02 \x01(\v2\x18.node.v1.OpenTransactionR\vtransaction*\x8d\x01\n" +
 	"\vQueueDetail\x12\x1c\n" +
 	"\x18QUEUE_DETAIL_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12QUEUE_DETAIL_HEADS\x10\x01\x12\x19\n" +
@@ -1908,7 +2016,7 @@ func file_node_v1_mirror_proto_rawDescGZIP() []byte {
 }
 
 var file_node_v1_mirror_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_node_v1_mirror_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
+var file_node_v1_mirror_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
 var file_node_v1_mirror_proto_goTypes = []any{
 	(QueueDetail)(0),             // 0: node.v1.QueueDetail
 	(GapRule)(0),                 // 1: node.v1.GapRule
@@ -1928,58 +2036,64 @@ var file_node_v1_mirror_proto_goTypes = []any{
 	(*MirrorChangeResponse)(nil), // 15: node.v1.MirrorChangeResponse
 	(*StartTopicRequest)(nil),    // 16: node.v1.StartTopicRequest
 	(*StartTopicResponse)(nil),   // 17: node.v1.StartTopicResponse
-	nil,                          // 18: node.v1.DescribeRequest.CopiedEntry
-	nil,                          // 19: node.v1.DescribeRequest.DatedEntry
-	nil,                          // 20: node.v1.MirrorQueue.SumsEntry
-	nil,                          // 21: node.v1.MirrorTopic.CursorCleansEntry
-	nil,                          // 22: node.v1.MirrorTopic.CursorCommitsEntry
-	nil,                          // 23: node.v1.ReadRequest.OffsetsEntry
-	nil,                          // 24: node.v1.ReadRequest.GapsEntry
-	nil,                          // 25: node.v1.ReadRequest.CleansEntry
-	nil,                          // 26: node.v1.CopyRequest.CleansEntry
+	(*AwaitedTransaction)(nil),   // 18: node.v1.AwaitedTransaction
+	nil,                          // 19: node.v1.DescribeRequest.CopiedEntry
+	nil,                          // 20: node.v1.DescribeRequest.DatedEntry
+	nil,                          // 21: node.v1.MirrorQueue.SumsEntry
+	nil,                          // 22: node.v1.MirrorTopic.CursorCleansEntry
+	nil,                          // 23: node.v1.MirrorTopic.CursorCommitsEntry
+	nil,                          // 24: node.v1.ReadRequest.OffsetsEntry
+	nil,                          // 25: node.v1.ReadRequest.GapsEntry
+	nil,                          // 26: node.v1.ReadRequest.CleansEntry
+	nil,                          // 27: node.v1.CopyRequest.CleansEntry
+	(*OpenTransaction)(nil),      // 28: node.v1.OpenTransaction
 }
 var file_node_v1_mirror_proto_depIdxs = []int32{
-	18, // 0: node.v1.DescribeRequest.copied:type_name -> node.v1.DescribeRequest.CopiedEntry
-	19, // 1: node.v1.DescribeRequest.dated:type_name -> node.v1.DescribeRequest.DatedEntry
+	19, // 0: node.v1.DescribeRequest.copied:type_name -> node.v1.DescribeRequest.CopiedEntry
+	20, // 1: node.v1.DescribeRequest.dated:type_name -> node.v1.DescribeRequest.DatedEntry
 	0,  // 2: node.v1.DescribeRequest.queue_detail:type_name -> node.v1.QueueDetail
 	3,  // 3: node.v1.DescribeRequest.held:type_name -> node.v1.MirrorQueue
-	20, // 4: node.v1.MirrorQueue.sums:type_name -> node.v1.MirrorQueue.SumsEntry
+	21, // 4: node.v1.MirrorQueue.sums:type_name -> node.v1.MirrorQueue.SumsEntry
 	5,  // 5: node.v1.Description.links:type_name -> node.v1.MirrorLink
 	6,  // 6: node.v1.Description.topics:type_name -> node.v1.MirrorTopic
 	8,  // 7: node.v1.MirrorTopic.origin:type_name -> node.v1.MirrorOrigin
 	3,  // 8: node.v1.MirrorTopic.queues:type_name -> node.v1.MirrorQueue
 	7,  // 9: node.v1.MirrorTopic.compaction:type_name -> node.v1.MirrorCompaction
-	21, // 10: node.v1.MirrorTopic.cursor_cleans:type_name -> node.v1.MirrorTopic.CursorCleansEntry
-	22, // 11: node.v1.MirrorTopic.cursor_commits:type_name -> node.v1.MirrorTopic.CursorCommitsEntry
-	23, // 12: node.v1.ReadRequest.offsets:type_name -> node.v1.ReadRequest.OffsetsEntry
-	24, // 13: node.v1.ReadRequest.gaps:type_name -> node.v1.ReadRequest.GapsEntry
-	25, // 14: node.v1.ReadRequest.cleans:type_name -> node.v1.ReadRequest.CleansEntry
-	6,  // 15: node.v1.ReadResponse.topics:type_name -> node.v1.MirrorTopic
-	11, // 16: node.v1.ReadResponse.batches:type_name -> node.v1.MirrorBatch
-	11, // 17: node.v1.CopyRequest.batches:type_name -> node.v1.MirrorBatch
-	26, // 18: node.v1.CopyRequest.cleans:type_name -> node.v1.CopyRequest.CleansEntry
-	1,  // 19: node.v1.ReadRequest.GapsEntry.value:type_name -> node.v1.GapRule
-	2,  // 20: node.v1.Mirror.Describe:input_type -> node.v1.DescribeRequest
-	9,  // 21: node.v1.Mirror.Read:input_type -> node.v1.ReadRequest
-	2,  // 22: node.v1.Mirror.DescribePages:input_type -> node.v1.DescribeRequest
-	9,  // 23: node.v1.Mirror.ReadPages:input_type -> node.v1.ReadRequest
-	12, // 24: node.v1.Mirror.Copy:input_type -> node.v1.CopyRequest
-	14, // 25: node.v1.Mirror.ChangeLink:input_type -> node.v1.MirrorChangeRequest
-	14, // 26: node.v1.Mirror.ChangeCopies:input_type -> node.v1.MirrorChangeRequest
-	16, // 27: node.v1.Mirror.StartTopic:input_type -> node.v1.StartTopicRequest
-	4,  // 28: node.v1.Mirror.Describe:output_type -> node.v1.Description
-	10, // 29: node.v1.Mirror.Read:output_type -> node.v1.ReadResponse
-	4,  // 30: node.v1.Mirror.DescribePages:output_type -> node.v1.Description
-	10, // 31: node.v1.Mirror.ReadPages:output_type -> node.v1.ReadResponse
-	13, // 32: node.v1.Mirror.Copy:output_type -> node.v1.CopyResponse
-	15, // 33: node.v1.Mirror.ChangeLink:output_type -> node.v1.MirrorChangeResponse
-	15, // 34: node.v1.Mirror.ChangeCopies:output_type -> node.v1.MirrorChangeResponse
-	17, // 35: node.v1.Mirror.StartTopic:output_type -> node.v1.StartTopicResponse
-	28, // [28:36] is the sub-list for method output_type
-	20, // [20:28] is the sub-list for method input_type
-	20, // [20:20] is the sub-list for extension type_name
-	20, // [20:20] is the sub-list for extension extendee
-	0,  // [0:20] is the sub-list for field type_name
+	22, // 10: node.v1.MirrorTopic.cursor_cleans:type_name -> node.v1.MirrorTopic.CursorCleansEntry
+	23, // 11: node.v1.MirrorTopic.cursor_commits:type_name -> node.v1.MirrorTopic.CursorCommitsEntry
+	28, // 12: node.v1.MirrorTopic.open:type_name -> node.v1.OpenTransaction
+	24, // 13: node.v1.ReadRequest.offsets:type_name -> node.v1.ReadRequest.OffsetsEntry
+	25, // 14: node.v1.ReadRequest.gaps:type_name -> node.v1.ReadRequest.GapsEntry
+	26, // 15: node.v1.ReadRequest.cleans:type_name -> node.v1.ReadRequest.CleansEntry
+	18, // 16: node.v1.ReadRequest.awaited:type_name -> node.v1.AwaitedTransaction
+	6,  // 17: node.v1.ReadResponse.topics:type_name -> node.v1.MirrorTopic
+	11, // 18: node.v1.ReadResponse.batches:type_name -> node.v1.MirrorBatch
+	28, // 19: node.v1.MirrorBatch.transaction:type_name -> node.v1.OpenTransaction
+	11, // 20: node.v1.CopyRequest.batches:type_name -> node.v1.MirrorBatch
+	27, // 21: node.v1.CopyRequest.cleans:type_name -> node.v1.CopyRequest.CleansEntry
+	28, // 22: node.v1.AwaitedTransaction.transaction:type_name -> node.v1.OpenTransaction
+	1,  // 23: node.v1.ReadRequest.GapsEntry.value:type_name -> node.v1.GapRule
+	2,  // 24: node.v1.Mirror.Describe:input_type -> node.v1.DescribeRequest
+	9,  // 25: node.v1.Mirror.Read:input_type -> node.v1.ReadRequest
+	2,  // 26: node.v1.Mirror.DescribePages:input_type -> node.v1.DescribeRequest
+	9,  // 27: node.v1.Mirror.ReadPages:input_type -> node.v1.ReadRequest
+	12, // 28: node.v1.Mirror.Copy:input_type -> node.v1.CopyRequest
+	14, // 29: node.v1.Mirror.ChangeLink:input_type -> node.v1.MirrorChangeRequest
+	14, // 30: node.v1.Mirror.ChangeCopies:input_type -> node.v1.MirrorChangeRequest
+	16, // 31: node.v1.Mirror.StartTopic:input_type -> node.v1.StartTopicRequest
+	4,  // 32: node.v1.Mirror.Describe:output_type -> node.v1.Description
+	10, // 33: node.v1.Mirror.Read:output_type -> node.v1.ReadResponse
+	4,  // 34: node.v1.Mirror.DescribePages:output_type -> node.v1.Description
+	10, // 35: node.v1.Mirror.ReadPages:output_type -> node.v1.ReadResponse
+	13, // 36: node.v1.Mirror.Copy:output_type -> node.v1.CopyResponse
+	15, // 37: node.v1.Mirror.ChangeLink:output_type -> node.v1.MirrorChangeResponse
+	15, // 38: node.v1.Mirror.ChangeCopies:output_type -> node.v1.MirrorChangeResponse
+	17, // 39: node.v1.Mirror.StartTopic:output_type -> node.v1.StartTopicResponse
+	32, // [32:40] is the sub-list for method output_type
+	24, // [24:32] is the sub-list for method input_type
+	24, // [24:24] is the sub-list for extension type_name
+	24, // [24:24] is the sub-list for extension extendee
+	0,  // [0:24] is the sub-list for field type_name
 }
 
 func init() { file_node_v1_mirror_proto_init() }
@@ -1987,6 +2101,7 @@ func file_node_v1_mirror_proto_init() {
 	if File_node_v1_mirror_proto != nil {
 		return
 	}
+	file_node_v1_node_proto_init()
 	file_node_v1_mirror_proto_msgTypes[4].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -1994,7 +2109,7 @@ func file_node_v1_mirror_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_node_v1_mirror_proto_rawDesc), len(file_node_v1_mirror_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   25,
+			NumMessages:   26,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -1914,6 +1914,10 @@ type BackupTopic struct {
 	EndsWithErasedKey bool `protobuf:"varint,21,opt,name=ends_with_erased_key,json=endsWithErasedKey,proto3" json:"ends_with_erased_key,omitempty"`
 	// A value below this offset may have lost its tombstone in another partition. Only with export_version 5.
 	RevivedBefore uint64 `protobuf:"varint,22,opt,name=revived_before,json=revivedBefore,proto3" json:"revived_before,omitempty"`
+	// Aborts may have left holes.
+	HasTransactions bool `protobuf:"varint,24,opt,name=has_transactions,json=hasTransactions,proto3" json:"has_transactions,omitempty"`
+	// The backup has holes in place of their records, even if they are committed by the time it reads them.
+	Open []*OpenTransaction `protobuf:"bytes,25,rep,name=open,proto3" json:"open,omitempty"`
 	// A log.v1.Compression. Older programs ignore it.
 	Compression   uint32 `protobuf:"varint,23,opt,name=compression,proto3" json:"compression,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2102,6 +2106,20 @@ func (x *BackupTopic) GetRevivedBefore() uint64 {
 		return x.RevivedBefore
 	}
 	return 0
+}
+
+func (x *BackupTopic) GetHasTransactions() bool {
+	if x != nil {
+		return x.HasTransactions
+	}
+	return false
+}
+
+func (x *BackupTopic) GetOpen() []*OpenTransaction {
+	if x != nil {
+		return x.Open
+	}
+	return nil
 }
 
 func (x *BackupTopic) GetCompression() uint32 {
@@ -5086,6 +5104,69 @@ func (x *TunnelResponse) GetData() []byte {
 	return nil
 }
 
+// OpenTransaction is a Kafka transaction that has open records in a partition.
+type OpenTransaction struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// These two name it in every cluster.
+	ProducerId int64  `protobuf:"varint,1,opt,name=producer_id,json=producerId,proto3" json:"producer_id,omitempty"`
+	Opened     uint64 `protobuf:"varint,2,opt,name=opened,proto3" json:"opened,omitempty"`
+	// The offset of its first record there.
+	FirstOffset   uint64 `protobuf:"varint,3,opt,name=first_offset,json=firstOffset,proto3" json:"first_offset,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OpenTransaction) Reset() {
+	*x = OpenTransaction{}
+	mi := &file_node_v1_node_proto_msgTypes[67]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OpenTransaction) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OpenTransaction) ProtoMessage() {}
+
+func (x *OpenTransaction) ProtoReflect() protoreflect.Message {
+	mi := &file_node_v1_node_proto_msgTypes[67]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OpenTransaction.ProtoReflect.Descriptor instead.
+func (*OpenTransaction) Descriptor() ([]byte, []int) {
+	return file_node_v1_node_proto_rawDescGZIP(), []int{67}
+}
+
+func (x *OpenTransaction) GetProducerId() int64 {
+	if x != nil {
+		return x.ProducerId
+	}
+	return 0
+}
+
+func (x *OpenTransaction) GetOpened() uint64 {
+	if x != nil {
+		return x.Opened
+	}
+	return 0
+}
+
+func (x *OpenTransaction) GetFirstOffset() uint64 {
+	if x != nil {
+		return x.FirstOffset
+	}
+	return 0
+}
+
 // Topic has settings from Kafka's clients that are only stored before the switch, and apply after it.
 type UpgradeResponse_Topic struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -5098,7 +5179,7 @@ type UpgradeResponse_Topic struct {
 
 func (x *UpgradeResponse_Topic) Reset() {
 	*x = UpgradeResponse_Topic{}
-	mi := &file_node_v1_node_proto_msgTypes[67]
+	mi := &file_node_v1_node_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5110,7 +5191,7 @@ func (x *UpgradeResponse_Topic) String() string {
 func (*UpgradeResponse_Topic) ProtoMessage() {}
 
 func (x *UpgradeResponse_Topic) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_node_proto_msgTypes[67]
+	mi := &file_node_v1_node_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5313,7 +5394,7 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\x06topics\x18\x04 \x03(\v2\x14.node.v1.BackupTopicR\x06topics\x12\x1c\n" +
 	"\tconsumers\x18\x05 \x03(\fR\tconsumers\x127\n" +
 	"\fdead_letters\x18\x06 \x01(\v2\x14.node.v1.BackupTopicR\vdeadLetters\x12\x12\n" +
-	"\x04hold\x18\a \x01(\x06R\x04hold\"\xf1\x05\n" +
+	"\x04hold\x18\a \x01(\x06R\x04hold\"\xca\x06\n" +
 	"\vBackupTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x14\n" +
@@ -5340,7 +5421,9 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\x0fdoubtful_before\x18\x13 \x01(\x04R\x0edoubtfulBefore\x12!\n" +
 	"\flargest_part\x18\x14 \x01(\rR\vlargestPart\x12/\n" +
 	"\x14ends_with_erased_key\x18\x15 \x01(\bR\x11endsWithErasedKey\x12%\n" +
-	"\x0erevived_before\x18\x16 \x01(\x04R\rrevivedBefore\x12 \n" +
+	"\x0erevived_before\x18\x16 \x01(\x04R\rrevivedBefore\x12)\n" +
+	"\x10has_transactions\x18\x18 \x01(\bR\x0fhasTransactions\x12,\n" +
+	"\x04open\x18\x19 \x03(\v2\x18.node.v1.OpenTransactionR\x04open\x12 \n" +
 	"\vcompression\x18\x17 \x01(\rR\vcompression\"V\n" +
 	"\x12FetchBackupRequest\x12'\n" +
 	"\x04plan\x18\x01 \x01(\v2\x13.node.v1.BackupPlanR\x04plan\x12\x17\n" +
@@ -5605,7 +5688,12 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\"$\n" +
 	"\x0eTunnelResponse\x12\x12\n" +
-	"\x04data\x18\x01 \x01(\fR\x04data2\xe0\x14\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data\"m\n" +
+	"\x0fOpenTransaction\x12\x1f\n" +
+	"\vproducer_id\x18\x01 \x01(\x03R\n" +
+	"producerId\x12\x16\n" +
+	"\x06opened\x18\x02 \x01(\x04R\x06opened\x12!\n" +
+	"\ffirst_offset\x18\x03 \x01(\x04R\vfirstOffset2\xe0\x14\n" +
 	"\x04Node\x12?\n" +
 	"\x06Append\x12\x16.node.v1.AppendRequest\x1a\x17.node.v1.AppendResponse\"\x00(\x010\x01\x12C\n" +
 	"\n" +
@@ -5665,7 +5753,7 @@ func file_node_v1_node_proto_rawDescGZIP() []byte {
 	return file_node_v1_node_proto_rawDescData
 }
 
-var file_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 76)
+var file_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 77)
 var file_node_v1_node_proto_goTypes = []any{
 	(*AppendRequest)(nil),              // 0: node.v1.AppendRequest
 	(*Part)(nil),                       // 1: node.v1.Part
@@ -5734,15 +5822,16 @@ var file_node_v1_node_proto_goTypes = []any{
 	(*GossipKey)(nil),                  // 64: node.v1.GossipKey
 	(*TunnelRequest)(nil),              // 65: node.v1.TunnelRequest
 	(*TunnelResponse)(nil),             // 66: node.v1.TunnelResponse
-	(*UpgradeResponse_Topic)(nil),      // 67: node.v1.UpgradeResponse.Topic
-	nil,                                // 68: node.v1.Retention.TopicAgeNanosEntry
-	nil,                                // 69: node.v1.Retention.TopicBytesEntry
-	nil,                                // 70: node.v1.Retention.TopicKeepsUnfinishedEntry
-	nil,                                // 71: node.v1.Retention.TopicKeysEntry
-	nil,                                // 72: node.v1.Retention.TopicTombstoneNanosEntry
-	nil,                                // 73: node.v1.Retention.TopicAppendOnlyEntry
-	nil,                                // 74: node.v1.Retention.TopicCompactionLagNanosEntry
-	nil,                                // 75: node.v1.Retention.TopicPartitionsEntry
+	(*OpenTransaction)(nil),            // 67: node.v1.OpenTransaction
+	(*UpgradeResponse_Topic)(nil),      // 68: node.v1.UpgradeResponse.Topic
+	nil,                                // 69: node.v1.Retention.TopicAgeNanosEntry
+	nil,                                // 70: node.v1.Retention.TopicBytesEntry
+	nil,                                // 71: node.v1.Retention.TopicKeepsUnfinishedEntry
+	nil,                                // 72: node.v1.Retention.TopicKeysEntry
+	nil,                                // 73: node.v1.Retention.TopicTombstoneNanosEntry
+	nil,                                // 74: node.v1.Retention.TopicAppendOnlyEntry
+	nil,                                // 75: node.v1.Retention.TopicCompactionLagNanosEntry
+	nil,                                // 76: node.v1.Retention.TopicPartitionsEntry
 }
 var file_node_v1_node_proto_depIdxs = []int32{
 	1,  // 0: node.v1.AppendRequest.parts:type_name -> node.v1.Part
@@ -5756,106 +5845,107 @@ var file_node_v1_node_proto_depIdxs = []int32{
 	20, // 8: node.v1.FetchResponse.batches:type_name -> node.v1.Batch
 	23, // 9: node.v1.BackupPlan.topics:type_name -> node.v1.BackupTopic
 	23, // 10: node.v1.BackupPlan.dead_letters:type_name -> node.v1.BackupTopic
-	22, // 11: node.v1.FetchBackupRequest.plan:type_name -> node.v1.BackupPlan
-	26, // 12: node.v1.FetchBackupResponse.batches:type_name -> node.v1.BackupBatch
-	31, // 13: node.v1.ClusterView.peers:type_name -> node.v1.Peer
-	67, // 14: node.v1.UpgradeResponse.affected_topics:type_name -> node.v1.UpgradeResponse.Topic
-	31, // 15: node.v1.StatsResponse.peers:type_name -> node.v1.Peer
-	42, // 16: node.v1.StatsResponse.autopilot:type_name -> node.v1.Autopilot
-	41, // 17: node.v1.StatsResponse.hold:type_name -> node.v1.Hold
-	40, // 18: node.v1.StatsResponse.retention:type_name -> node.v1.Retention
-	68, // 19: node.v1.Retention.topic_age_nanos:type_name -> node.v1.Retention.TopicAgeNanosEntry
-	69, // 20: node.v1.Retention.topic_bytes:type_name -> node.v1.Retention.TopicBytesEntry
-	70, // 21: node.v1.Retention.topic_keeps_unfinished:type_name -> node.v1.Retention.TopicKeepsUnfinishedEntry
-	71, // 22: node.v1.Retention.topic_keys:type_name -> node.v1.Retention.TopicKeysEntry
-	72, // 23: node.v1.Retention.topic_tombstone_nanos:type_name -> node.v1.Retention.TopicTombstoneNanosEntry
-	73, // 24: node.v1.Retention.topic_append_only:type_name -> node.v1.Retention.TopicAppendOnlyEntry
-	74, // 25: node.v1.Retention.topic_compaction_lag_nanos:type_name -> node.v1.Retention.TopicCompactionLagNanosEntry
-	75, // 26: node.v1.Retention.topic_partitions:type_name -> node.v1.Retention.TopicPartitionsEntry
-	43, // 27: node.v1.Autopilot.servers:type_name -> node.v1.ServerHealth
-	46, // 28: node.v1.FetchEntriesResponse.entries:type_name -> node.v1.Entry
-	64, // 29: node.v1.Keyring.keys:type_name -> node.v1.GossipKey
-	0,  // 30: node.v1.Node.Append:input_type -> node.v1.AppendRequest
-	0,  // 31: node.v1.Node.AppendKeys:input_type -> node.v1.AppendRequest
-	0,  // 32: node.v1.Node.AppendKafka:input_type -> node.v1.AppendRequest
-	4,  // 33: node.v1.Node.FetchKey:input_type -> node.v1.FetchKeyRequest
-	4,  // 34: node.v1.Node.FetchKeys:input_type -> node.v1.FetchKeyRequest
-	4,  // 35: node.v1.Node.FetchKeyRange:input_type -> node.v1.FetchKeyRequest
-	6,  // 36: node.v1.Node.GatherKeys:input_type -> node.v1.GatherKeysRequest
-	18, // 37: node.v1.Node.Fetch:input_type -> node.v1.FetchRequest
-	18, // 38: node.v1.Node.FetchStream:input_type -> node.v1.FetchRequest
-	27, // 39: node.v1.Node.Offsets:input_type -> node.v1.OffsetsRequest
-	18, // 40: node.v1.Node.FetchTopic:input_type -> node.v1.FetchRequest
-	18, // 41: node.v1.Node.FetchTopicStream:input_type -> node.v1.FetchRequest
-	27, // 42: node.v1.Node.TopicOffsets:input_type -> node.v1.OffsetsRequest
-	10, // 43: node.v1.Node.EnableTopics:input_type -> node.v1.EnableTopicsRequest
-	15, // 44: node.v1.Node.HoldCursor:input_type -> node.v1.HoldCursorRequest
-	12, // 45: node.v1.Node.Finish:input_type -> node.v1.FinishRequest
-	21, // 46: node.v1.Node.PlanBackup:input_type -> node.v1.PlanBackupRequest
-	24, // 47: node.v1.Node.FetchBackup:input_type -> node.v1.FetchBackupRequest
-	21, // 48: node.v1.Node.PlanBackupPages:input_type -> node.v1.PlanBackupRequest
-	24, // 49: node.v1.Node.FetchBackupPages:input_type -> node.v1.FetchBackupRequest
-	29, // 50: node.v1.Node.WatchCluster:input_type -> node.v1.WatchClusterRequest
-	32, // 51: node.v1.Node.Join:input_type -> node.v1.JoinRequest
-	34, // 52: node.v1.Node.Promise:input_type -> node.v1.PromiseRequest
-	38, // 53: node.v1.Node.Stats:input_type -> node.v1.StatsRequest
-	44, // 54: node.v1.Node.FetchEntries:input_type -> node.v1.FetchEntriesRequest
-	47, // 55: node.v1.Node.FetchCheckpoint:input_type -> node.v1.FetchCheckpointRequest
-	47, // 56: node.v1.Node.StreamCheckpoint:input_type -> node.v1.FetchCheckpointRequest
-	49, // 57: node.v1.Node.ReadIndex:input_type -> node.v1.ReadIndexRequest
-	51, // 58: node.v1.Node.CompareHash:input_type -> node.v1.CompareHashRequest
-	53, // 59: node.v1.Node.TransferLeadership:input_type -> node.v1.TransferLeadershipRequest
-	55, // 60: node.v1.Node.RemovePeer:input_type -> node.v1.RemovePeerRequest
-	57, // 61: node.v1.Node.ForceVote:input_type -> node.v1.ForceVoteRequest
-	36, // 62: node.v1.Node.Upgrade:input_type -> node.v1.UpgradeRequest
-	59, // 63: node.v1.Node.ListKeys:input_type -> node.v1.ListKeysRequest
-	60, // 64: node.v1.Node.InstallKey:input_type -> node.v1.InstallKeyRequest
-	61, // 65: node.v1.Node.UseKey:input_type -> node.v1.UseKeyRequest
-	62, // 66: node.v1.Node.RemoveKey:input_type -> node.v1.RemoveKeyRequest
-	65, // 67: node.v1.Node.Tunnel:input_type -> node.v1.TunnelRequest
-	17, // 68: node.v1.Node.Append:output_type -> node.v1.AppendResponse
-	17, // 69: node.v1.Node.AppendKeys:output_type -> node.v1.AppendResponse
-	17, // 70: node.v1.Node.AppendKafka:output_type -> node.v1.AppendResponse
-	5,  // 71: node.v1.Node.FetchKey:output_type -> node.v1.FetchKeyResponse
-	5,  // 72: node.v1.Node.FetchKeys:output_type -> node.v1.FetchKeyResponse
-	5,  // 73: node.v1.Node.FetchKeyRange:output_type -> node.v1.FetchKeyResponse
-	8,  // 74: node.v1.Node.GatherKeys:output_type -> node.v1.GatherKeysResponse
-	19, // 75: node.v1.Node.Fetch:output_type -> node.v1.FetchResponse
-	19, // 76: node.v1.Node.FetchStream:output_type -> node.v1.FetchResponse
-	28, // 77: node.v1.Node.Offsets:output_type -> node.v1.OffsetsResponse
-	19, // 78: node.v1.Node.FetchTopic:output_type -> node.v1.FetchResponse
-	19, // 79: node.v1.Node.FetchTopicStream:output_type -> node.v1.FetchResponse
-	28, // 80: node.v1.Node.TopicOffsets:output_type -> node.v1.OffsetsResponse
-	11, // 81: node.v1.Node.EnableTopics:output_type -> node.v1.EnableTopicsResponse
-	16, // 82: node.v1.Node.HoldCursor:output_type -> node.v1.HoldCursorResponse
-	13, // 83: node.v1.Node.Finish:output_type -> node.v1.FinishResponse
-	22, // 84: node.v1.Node.PlanBackup:output_type -> node.v1.BackupPlan
-	25, // 85: node.v1.Node.FetchBackup:output_type -> node.v1.FetchBackupResponse
-	22, // 86: node.v1.Node.PlanBackupPages:output_type -> node.v1.BackupPlan
-	25, // 87: node.v1.Node.FetchBackupPages:output_type -> node.v1.FetchBackupResponse
-	30, // 88: node.v1.Node.WatchCluster:output_type -> node.v1.ClusterView
-	33, // 89: node.v1.Node.Join:output_type -> node.v1.JoinResponse
-	35, // 90: node.v1.Node.Promise:output_type -> node.v1.PromiseResponse
-	39, // 91: node.v1.Node.Stats:output_type -> node.v1.StatsResponse
-	45, // 92: node.v1.Node.FetchEntries:output_type -> node.v1.FetchEntriesResponse
-	48, // 93: node.v1.Node.FetchCheckpoint:output_type -> node.v1.FetchCheckpointResponse
-	48, // 94: node.v1.Node.StreamCheckpoint:output_type -> node.v1.FetchCheckpointResponse
-	50, // 95: node.v1.Node.ReadIndex:output_type -> node.v1.ReadIndexResponse
-	52, // 96: node.v1.Node.CompareHash:output_type -> node.v1.CompareHashResponse
-	54, // 97: node.v1.Node.TransferLeadership:output_type -> node.v1.TransferLeadershipResponse
-	56, // 98: node.v1.Node.RemovePeer:output_type -> node.v1.RemovePeerResponse
-	58, // 99: node.v1.Node.ForceVote:output_type -> node.v1.ForceVoteResponse
-	37, // 100: node.v1.Node.Upgrade:output_type -> node.v1.UpgradeResponse
-	63, // 101: node.v1.Node.ListKeys:output_type -> node.v1.Keyring
-	63, // 102: node.v1.Node.InstallKey:output_type -> node.v1.Keyring
-	63, // 103: node.v1.Node.UseKey:output_type -> node.v1.Keyring
-	63, // 104: node.v1.Node.RemoveKey:output_type -> node.v1.Keyring
-	66, // 105: node.v1.Node.Tunnel:output_type -> node.v1.TunnelResponse
-	68, // [68:106] is the sub-list for method output_type
-	30, // [30:68] is the sub-list for method input_type
-	30, // [30:30] is the sub-list for extension type_name
-	30, // [30:30] is the sub-list for extension extendee
-	0,  // [0:30] is the sub-list for field type_name
+	67, // 11: node.v1.BackupTopic.open:type_name -> node.v1.OpenTransaction
+	22, // 12: node.v1.FetchBackupRequest.plan:type_name -> node.v1.BackupPlan
+	26, // 13: node.v1.FetchBackupResponse.batches:type_name -> node.v1.BackupBatch
+	31, // 14: node.v1.ClusterView.peers:type_name -> node.v1.Peer
+	68, // 15: node.v1.UpgradeResponse.affected_topics:type_name -> node.v1.UpgradeResponse.Topic
+	31, // 16: node.v1.StatsResponse.peers:type_name -> node.v1.Peer
+	42, // 17: node.v1.StatsResponse.autopilot:type_name -> node.v1.Autopilot
+	41, // 18: node.v1.StatsResponse.hold:type_name -> node.v1.Hold
+	40, // 19: node.v1.StatsResponse.retention:type_name -> node.v1.Retention
+	69, // 20: node.v1.Retention.topic_age_nanos:type_name -> node.v1.Retention.TopicAgeNanosEntry
+	70, // 21: node.v1.Retention.topic_bytes:type_name -> node.v1.Retention.TopicBytesEntry
+	71, // 22: node.v1.Retention.topic_keeps_unfinished:type_name -> node.v1.Retention.TopicKeepsUnfinishedEntry
+	72, // 23: node.v1.Retention.topic_keys:type_name -> node.v1.Retention.TopicKeysEntry
+	73, // 24: node.v1.Retention.topic_tombstone_nanos:type_name -> node.v1.Retention.TopicTombstoneNanosEntry
+	74, // 25: node.v1.Retention.topic_append_only:type_name -> node.v1.Retention.TopicAppendOnlyEntry
+	75, // 26: node.v1.Retention.topic_compaction_lag_nanos:type_name -> node.v1.Retention.TopicCompactionLagNanosEntry
+	76, // 27: node.v1.Retention.topic_partitions:type_name -> node.v1.Retention.TopicPartitionsEntry
+	43, // 28: node.v1.Autopilot.servers:type_name -> node.v1.ServerHealth
+	46, // 29: node.v1.FetchEntriesResponse.entries:type_name -> node.v1.Entry
+	64, // 30: node.v1.Keyring.keys:type_name -> node.v1.GossipKey
+	0,  // 31: node.v1.Node.Append:input_type -> node.v1.AppendRequest
+	0,  // 32: node.v1.Node.AppendKeys:input_type -> node.v1.AppendRequest
+	0,  // 33: node.v1.Node.AppendKafka:input_type -> node.v1.AppendRequest
+	4,  // 34: node.v1.Node.FetchKey:input_type -> node.v1.FetchKeyRequest
+	4,  // 35: node.v1.Node.FetchKeys:input_type -> node.v1.FetchKeyRequest
+	4,  // 36: node.v1.Node.FetchKeyRange:input_type -> node.v1.FetchKeyRequest
+	6,  // 37: node.v1.Node.GatherKeys:input_type -> node.v1.GatherKeysRequest
+	18, // 38: node.v1.Node.Fetch:input_type -> node.v1.FetchRequest
+	18, // 39: node.v1.Node.FetchStream:input_type -> node.v1.FetchRequest
+	27, // 40: node.v1.Node.Offsets:input_type -> node.v1.OffsetsRequest
+	18, // 41: node.v1.Node.FetchTopic:input_type -> node.v1.FetchRequest
+	18, // 42: node.v1.Node.FetchTopicStream:input_type -> node.v1.FetchRequest
+	27, // 43: node.v1.Node.TopicOffsets:input_type -> node.v1.OffsetsRequest
+	10, // 44: node.v1.Node.EnableTopics:input_type -> node.v1.EnableTopicsRequest
+	15, // 45: node.v1.Node.HoldCursor:input_type -> node.v1.HoldCursorRequest
+	12, // 46: node.v1.Node.Finish:input_type -> node.v1.FinishRequest
+	21, // 47: node.v1.Node.PlanBackup:input_type -> node.v1.PlanBackupRequest
+	24, // 48: node.v1.Node.FetchBackup:input_type -> node.v1.FetchBackupRequest
+	21, // 49: node.v1.Node.PlanBackupPages:input_type -> node.v1.PlanBackupRequest
+	24, // 50: node.v1.Node.FetchBackupPages:input_type -> node.v1.FetchBackupRequest
+	29, // 51: node.v1.Node.WatchCluster:input_type -> node.v1.WatchClusterRequest
+	32, // 52: node.v1.Node.Join:input_type -> node.v1.JoinRequest
+	34, // 53: node.v1.Node.Promise:input_type -> node.v1.PromiseRequest
+	38, // 54: node.v1.Node.Stats:input_type -> node.v1.StatsRequest
+	44, // 55: node.v1.Node.FetchEntries:input_type -> node.v1.FetchEntriesRequest
+	47, // 56: node.v1.Node.FetchCheckpoint:input_type -> node.v1.FetchCheckpointRequest
+	47, // 57: node.v1.Node.StreamCheckpoint:input_type -> node.v1.FetchCheckpointRequest
+	49, // 58: node.v1.Node.ReadIndex:input_type -> node.v1.ReadIndexRequest
+	51, // 59: node.v1.Node.CompareHash:input_type -> node.v1.CompareHashRequest
+	53, // 60: node.v1.Node.TransferLeadership:input_type -> node.v1.TransferLeadershipRequest
+	55, // 61: node.v1.Node.RemovePeer:input_type -> node.v1.RemovePeerRequest
+	57, // 62: node.v1.Node.ForceVote:input_type -> node.v1.ForceVoteRequest
+	36, // 63: node.v1.Node.Upgrade:input_type -> node.v1.UpgradeRequest
+	59, // 64: node.v1.Node.ListKeys:input_type -> node.v1.ListKeysRequest
+	60, // 65: node.v1.Node.InstallKey:input_type -> node.v1.InstallKeyRequest
+	61, // 66: node.v1.Node.UseKey:input_type -> node.v1.UseKeyRequest
+	62, // 67: node.v1.Node.RemoveKey:input_type -> node.v1.RemoveKeyRequest
+	65, // 68: node.v1.Node.Tunnel:input_type -> node.v1.TunnelRequest
+	17, // 69: node.v1.Node.Append:output_type -> node.v1.AppendResponse
+	17, // 70: node.v1.Node.AppendKeys:output_type -> node.v1.AppendResponse
+	17, // 71: node.v1.Node.AppendKafka:output_type -> node.v1.AppendResponse
+	5,  // 72: node.v1.Node.FetchKey:output_type -> node.v1.FetchKeyResponse
+	5,  // 73: node.v1.Node.FetchKeys:output_type -> node.v1.FetchKeyResponse
+	5,  // 74: node.v1.Node.FetchKeyRange:output_type -> node.v1.FetchKeyResponse
+	8,  // 75: node.v1.Node.GatherKeys:output_type -> node.v1.GatherKeysResponse
+	19, // 76: node.v1.Node.Fetch:output_type -> node.v1.FetchResponse
+	19, // 77: node.v1.Node.FetchStream:output_type -> node.v1.FetchResponse
+	28, // 78: node.v1.Node.Offsets:output_type -> node.v1.OffsetsResponse
+	19, // 79: node.v1.Node.FetchTopic:output_type -> node.v1.FetchResponse
+	19, // 80: node.v1.Node.FetchTopicStream:output_type -> node.v1.FetchResponse
+	28, // 81: node.v1.Node.TopicOffsets:output_type -> node.v1.OffsetsResponse
+	11, // 82: node.v1.Node.EnableTopics:output_type -> node.v1.EnableTopicsResponse
+	16, // 83: node.v1.Node.HoldCursor:output_type -> node.v1.HoldCursorResponse
+	13, // 84: node.v1.Node.Finish:output_type -> node.v1.FinishResponse
+	22, // 85: node.v1.Node.PlanBackup:output_type -> node.v1.BackupPlan
+	25, // 86: node.v1.Node.FetchBackup:output_type -> node.v1.FetchBackupResponse
+	22, // 87: node.v1.Node.PlanBackupPages:output_type -> node.v1.BackupPlan
+	25, // 88: node.v1.Node.FetchBackupPages:output_type -> node.v1.FetchBackupResponse
+	30, // 89: node.v1.Node.WatchCluster:output_type -> node.v1.ClusterView
+	33, // 90: node.v1.Node.Join:output_type -> node.v1.JoinResponse
+	35, // 91: node.v1.Node.Promise:output_type -> node.v1.PromiseResponse
+	39, // 92: node.v1.Node.Stats:output_type -> node.v1.StatsResponse
+	45, // 93: node.v1.Node.FetchEntries:output_type -> node.v1.FetchEntriesResponse
+	48, // 94: node.v1.Node.FetchCheckpoint:output_type -> node.v1.FetchCheckpointResponse
+	48, // 95: node.v1.Node.StreamCheckpoint:output_type -> node.v1.FetchCheckpointResponse
+	50, // 96: node.v1.Node.ReadIndex:output_type -> node.v1.ReadIndexResponse
+	52, // 97: node.v1.Node.CompareHash:output_type -> node.v1.CompareHashResponse
+	54, // 98: node.v1.Node.TransferLeadership:output_type -> node.v1.TransferLeadershipResponse
+	56, // 99: node.v1.Node.RemovePeer:output_type -> node.v1.RemovePeerResponse
+	58, // 100: node.v1.Node.ForceVote:output_type -> node.v1.ForceVoteResponse
+	37, // 101: node.v1.Node.Upgrade:output_type -> node.v1.UpgradeResponse
+	63, // 102: node.v1.Node.ListKeys:output_type -> node.v1.Keyring
+	63, // 103: node.v1.Node.InstallKey:output_type -> node.v1.Keyring
+	63, // 104: node.v1.Node.UseKey:output_type -> node.v1.Keyring
+	63, // 105: node.v1.Node.RemoveKey:output_type -> node.v1.Keyring
+	66, // 106: node.v1.Node.Tunnel:output_type -> node.v1.TunnelResponse
+	69, // [69:107] is the sub-list for method output_type
+	31, // [31:69] is the sub-list for method input_type
+	31, // [31:31] is the sub-list for extension type_name
+	31, // [31:31] is the sub-list for extension extendee
+	0,  // [0:31] is the sub-list for field type_name
 }
 
 func init() { file_node_v1_node_proto_init() }
@@ -5875,7 +5965,7 @@ func file_node_v1_node_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_node_v1_node_proto_rawDesc), len(file_node_v1_node_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   76,
+			NumMessages:   77,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -79,6 +79,9 @@ func (s *Service) plan(ctx context.Context, req *nodev1.PlanBackupRequest, w *pl
 	description := fmt.Sprintf("the backup that %s began at %s", by.Principal, time.Now().UTC().Format(time.RFC3339))
 	files := s.Catalog.HoldForBackup(description) // first, so that it has all records of the snapshot
 	snap, err := s.snapshot(ctx, req, cleans)
+	if err == nil {
+		err = files.KeepAborted()
+	}
 	if err != nil {
 		files.Release()
 		return err
@@ -139,6 +142,9 @@ func (s *Service) snapshot(ctx context.Context, req *nodev1.PlanBackupRequest, c
 			return snap, err
 		}
 		row := backupTopic(&t, lowest)
+		for r := range t.Transactions.Open.FirstOfEach {
+			row.Open = append(row.Open, apiconf.OpenTransaction(r.Transaction, r.From))
+		}
 		begin := t.Floor
 		if t.HasKeys() {
 			now := s.Catalog.KeysOf(t.ID) // after the hold, so that it knows all null values that the backup shows as tombstones
@@ -183,7 +189,8 @@ func (s *Service) snapshot(ctx context.Context, req *nodev1.PlanBackupRequest, c
 // checkVersion refuses a released program that would silently drop an essential setting of the topic, or its pinned records.
 func checkVersion(t *catalog.Topic, req *nodev1.PlanBackupRequest) error {
 	essential := entry.EssentialConfig(t.Config)
-	if err := checkExtension(entry.RowExtension(t.Name, essential, t.KafkaSettings), t.Name, req.GetExportVersion()); err != nil {
+	x := entry.Newest(entry.RowExtension(t.Name, essential, t.KafkaSettings), entry.HolesExtension(t.Transactions.IsUsed))
+	if err := checkExtension(x, t.Name, req.GetExportVersion()); err != nil {
 		return err
 	}
 	if req.GetExportVersion() < export.VersionJobs && (essential != entry.LegacyTopicConfig(essential) || t.HasPins()) {
@@ -208,7 +215,7 @@ func findTopic(sorted []catalog.Topic, name string) (int, bool) {
 func backupTopic(t *catalog.Topic, first record.Offset) *nodev1.BackupTopic {
 	return apiconf.BackupTopic(t.Config, &nodev1.BackupTopic{
 		Name: t.Name, Id: t.ID, First: uint64(first), Next: uint64(t.Next), AppendOnlyFrom: uint64(t.AppendOnlyFrom),
-		KafkaSettings: string(t.KafkaSettings),
+		KafkaSettings: string(t.KafkaSettings), HasTransactions: t.Transactions.IsUsed,
 	})
 }
 

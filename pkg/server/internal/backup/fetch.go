@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/logd-io/logd/internal/limits/membudget"
+	"github.com/logd-io/logd/internal/rpc/apiconf"
 	"github.com/logd-io/logd/internal/rpc/largerecord"
 	"github.com/logd-io/logd/internal/rpc/pages"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
@@ -20,6 +21,7 @@ import (
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/machine"
 	"github.com/logd-io/logd/pkg/replica/pack"
 	"github.com/logd-io/logd/pkg/server/internal/call"
 	"github.com/logd-io/logd/pkg/server/internal/progress"
@@ -62,7 +64,7 @@ func (b *backupStream) permit(topics iter.Seq[*nodev1.BackupTopic]) error {
 func (s *Service) FetchBackup(req *nodev1.FetchBackupRequest, rest pages.Source[nodev1.FetchBackupRequest], stream grpc.ServerStream) error {
 	plan := req.GetPlan()
 	b := &backupStream{
-		s: s, by: call.CallerOf(stream.Context()), missing: map[uint64]*nodev1.BackupTopic{},
+		s: s, by: call.CallerOf(stream.Context()), missing: map[uint64]*nodev1.BackupTopic{}, open: map[record.Transaction]bool{},
 		position: record.Position(plan.GetBegin()), stopPosition: record.Position(plan.GetEnd()),
 	}
 	err := b.permit(slices.Values(plan.GetTopics())) // before any wait
@@ -119,6 +121,7 @@ type backupStream struct {
 	only                   catalog.Topic                  // the plan's only topic, for as long as it can be read by offset; otherwise zero
 	largestPlanned         int                            // the highest LargestPart in the plan
 	largestStored          int                            // the largest part that a read may meet, also beyond the plan's end
+	open                   map[record.Transaction]bool    // the transactions that were open at the plan
 }
 
 // add adds a page of the plan. It checks that each topic id matches its name, since permissions are checked by name but
@@ -151,12 +154,41 @@ func (b *backupStream) add(page *nodev1.FetchBackupRequest) error {
 		}
 		b.largestPlanned = max(b.largestPlanned, int(min(want.GetLargestPart(), record.MaxLargePart)))
 		b.largestStored = max(b.largestStored, b.largestPlanned, int(t.LargestPart))
+		if err := b.addOpen(want); err != nil {
+			return err
+		}
 		b.only = t
-		if len(b.missing) > 1 || want.GetFirst() < want.GetFloor() {
+		// Only a scanner tells which transaction has written a batch.
+		if len(b.missing) > 1 || want.GetFirst() < want.GetFloor() || len(want.GetOpen()) > 0 {
 			b.only = catalog.Topic{}
 		}
 	}
 	return nil
+}
+
+// addOpen notes the open transactions of a topic in the plan.
+func (b *backupStream) addOpen(want *nodev1.BackupTopic) error {
+	for _, t := range want.GetOpen() {
+		b.open[apiconf.TransactionOf(t)] = true
+	}
+	if len(b.open) > 2*machine.MaxEnrolments { // the cluster's own, and those in its copies
+		return apierr.Invalid{Field: "plan", Why: "it has more open transactions than a cluster can"}
+	}
+	return nil
+}
+
+// asPlanned returns a batch as it was at the plan's moment. The records of a transaction that was open then are a hole, since the
+// plan lacks its later records and its offsets (T7).
+func (b *backupStream) asPlanned(batch *pack.Batch) (record.Batch, error) {
+	planned := batch.Batch
+	if len(b.open) == 0 {
+		return planned, nil
+	}
+	name, err := catalog.TransactionOf(batch)
+	if b.open[name] {
+		planned.Records = nil
+	}
+	return planned, err
 }
 
 func deletedTopicError(t *nodev1.BackupTopic) error {
@@ -275,7 +307,11 @@ func (b *backupStream) scan(resp *nodev1.FetchBackupResponse) error {
 			}
 			continue
 		}
-		b.addBatch(resp, batch.Topic, batch.Batch)
+		planned, err := b.asPlanned(batch)
+		if err != nil {
+			return err
+		}
+		b.addBatch(resp, batch.Topic, planned)
 		size += len(batch.Records)
 		b.scanner.Advance()
 	}

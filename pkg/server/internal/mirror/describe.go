@@ -126,7 +126,7 @@ func (s *snapshot) consumersOf(t *catalog.Topic) []*machine.Consumer {
 
 // extensionOf returns a setting of t or its queues that needs format 4.
 func (s *snapshot) extensionOf(t *catalog.Topic) entry.Extension {
-	x := entry.RowExtension(t.Name, entry.EssentialConfig(t.Config), t.KafkaSettings)
+	x := cmp.Or(entry.RowExtension(t.Name, entry.EssentialConfig(t.Config), t.KafkaSettings), entry.HolesExtension(t.Transactions.IsUsed))
 	for _, c := range s.consumersOf(t) {
 		x = cmp.Or(x, c.Extension())
 	}
@@ -137,6 +137,7 @@ func (s *snapshot) extensionOf(t *catalog.Topic) entry.Extension {
 func settingsOf(t *catalog.Topic) *nodev1.MirrorTopic {
 	return apiconf.MirrorTopic(t.Config, &nodev1.MirrorTopic{
 		Name: t.Name, Id: t.ID, AppendOnlyFrom: uint64(t.AppendOnlyFrom), KafkaSettings: string(t.KafkaSettings), LargestPart: t.LargestPart,
+		HasTransactions: t.Transactions.IsUsed,
 	})
 }
 
@@ -177,6 +178,9 @@ func (s *Service) describeTopic(t catalog.Topic, req *nodev1.DescribeRequest, li
 	d.Next = uint64(t.Next)
 	d.Written = t.PositionAfter > 0
 	d.Empty = !t.HasRecords()
+	for r := range t.Transactions.Open.FirstOfEach {
+		d.Open = append(d.Open, apiconf.OpenTransaction(r.Transaction, r.From))
+	}
 	if t.HasPins() {
 		d.FirstPin = new(uint64(t.Pins.From))
 		d.Filling = t.Pins.IsFilling
@@ -235,7 +239,7 @@ func (s *Service) appendedAt(t catalog.Topic, lowest, offset record.Offset) (_ i
 		return 0, 0
 	}
 	if t.AllowsHoles() {
-		switch found, _ := s.Catalog.Read(t, offset, 0, func(n int) []byte { return make([]byte, n) }); {
+		switch found, _ := s.Catalog.Read(t.WithOpen(), offset, 0, func(n int) []byte { return make([]byte, n) }); {
 		case len(found) == 0:
 			return 0, 0
 		case found[0].IsHole(): // its time is made up

@@ -144,7 +144,8 @@ func (r *mirrorStream) addLastHoles(resp *nodev1.ReadResponse, since record.Posi
 	return nil
 }
 
-// addHole moves a topic forward to an offset. Only a fill may pass offsets below the floor, and only a copy with keys the others.
+// addHole moves a topic forward to an offset. Only a fill may pass offsets below the floor, and only a copy with keys or
+// transactions the others.
 // The holes get the time and the index of next.
 func (r *mirrorStream) addHole(resp *nodev1.ReadResponse, to record.Offset, next *pack.Batch) error {
 	w := r.wanted[next.Topic]
@@ -162,8 +163,14 @@ func (r *mirrorStream) addHole(resp *nodev1.ReadResponse, to record.Offset, next
 	case isFill && to > lowest && !t.AllowsHoles():
 		// In this topic, every record above the floor exists. A hole would drop it from the copy permanently.
 		return catalog.ErrRestoring
-	case w.next < lowest && !isFill, to > lowest && !w.hasKeys:
+	case w.next < lowest && !isFill, to > lowest && !w.hasKeys && (t.HasKeys() || !t.Transactions.IsUsed):
 		return r.refuseKeys(&t, w)
+	case t.Transactions.IsUsed && !r.wants(record.OutcomesTopicID):
+		return upgradeError(t.Name, string(entry.TransactionExtension))
+	}
+	var transaction *nodev1.OpenTransaction
+	if t.Transactions.IsUsed {
+		transaction = new(nodev1.OpenTransaction)
 	}
 	// The target must learn of the compaction before it gets the holes, or its copy would look complete (R9).
 	if err := r.checkCompaction(resp, &t, w); err != nil {
@@ -173,6 +180,7 @@ func (r *mirrorStream) addHole(resp *nodev1.ReadResponse, to record.Offset, next
 		for p := range entry.Holes(w.name, w.next, to) {
 			resp.Batches = append(resp.Batches, &nodev1.MirrorBatch{
 				Topic: w.name, TopicId: t.ID, FirstOffset: uint64(p.Expected), Count: p.Count, Timestamp: next.Timestamp, Index: index,
+				Transaction: transaction,
 			})
 		}
 		w.next = max(w.next, to)

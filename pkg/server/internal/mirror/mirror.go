@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/logd-io/logd/internal/rpc/apiconf"
 	"github.com/logd-io/logd/internal/rpc/recorderr"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -29,6 +30,7 @@ type Replica interface {
 	StartTopic(ctx context.Context, name string, first record.Offset) error
 	ChangeMirror(ctx context.Context, c entry.MirrorChange) (machine.Verdict, error)
 	Copy(ctx context.Context, source string, batches []entry.CopiedBatch) error
+	ReadState(read func(*machine.Machine)) (ok bool)
 }
 
 // Service serves a mirror on the leader of either cluster.
@@ -59,6 +61,13 @@ func (s *Service) Copy(ctx context.Context, req *nodev1.CopyRequest) (*nodev1.Co
 	by := call.CallerOf(ctx)
 	batches := make([]entry.CopiedBatch, len(req.GetBatches()))
 	for i, b := range req.GetBatches() {
+		if len(b.GetOutcome()) > 0 {
+			if err := s.permitOutcome(by, b.GetOutcome()); err != nil {
+				return nil, err
+			}
+			batches[i] = entry.CopiedBatch{Outcome: b.GetOutcome(), SourceIndex: b.GetIndex(), Batch: record.Batch{Timestamp: b.GetTimestamp()}}
+			continue
+		}
 		if i == 0 || b.GetTopic() != batches[i-1].Topic {
 			if _, err := by.Permit(b.GetTopic()); err != nil {
 				return nil, err
@@ -73,6 +82,9 @@ func (s *Service) Copy(ctx context.Context, req *nodev1.CopyRequest) (*nodev1.Co
 		batches[i] = entry.CopiedBatch{Topic: b.GetTopic(), SourceID: b.GetTopicId(), SourceIndex: b.GetIndex(), Batch: record.Batch{
 			First: record.Offset(b.GetFirstOffset()), Count: b.GetCount(), Records: records, Timestamp: b.GetTimestamp(),
 		}}
+		if b.GetTransaction() != nil {
+			batches[i].Transaction = new(apiconf.TransactionOf(b.GetTransaction()))
+		}
 		if len(b.GetDone()) == 0 {
 			continue
 		}

@@ -46,6 +46,7 @@ type mirrorStream struct {
 	dones    *doneReader               // nil: the target takes neither dones nor due times
 	checked  *catalog.View             // the last one in which checkGaps has found none
 	fills    map[uint64]*manifest.Rule // what the topics that take holes retained when the stream began
+	awaited  awaitedOutcomes
 }
 
 // wantedTopic is a topic that a stream sends.
@@ -65,6 +66,7 @@ func (s *Service) Read(req *nodev1.ReadRequest, rest pages.Source[nodev1.ReadReq
 		position: record.Position(req.GetPosition()), wanted: map[uint64]*wantedTopic{}, nextID: req.GetNextTopicId(),
 		fills: map[uint64]*manifest.Rule{}, format: req.GetFormat(),
 	}
+	r.awaited.byName = map[record.Transaction]*awaitedOutcome{}
 	if req.GetWithJobs() {
 		r.dones = &doneReader{catalog: s.Catalog, by: r.by, patterns: r.patterns, generations: map[record.Consumer]uint64{}}
 	}
@@ -98,6 +100,9 @@ func (s *Service) Read(req *nodev1.ReadRequest, rest pages.Source[nodev1.ReadReq
 }
 
 func (r *mirrorStream) wants(id uint64) bool {
+	if id == record.OutcomesTopicID { // a later batch of the same read may make the target await one
+		return int(r.format) >= entry.TransactionExtension.Format() && r.dones != nil
+	}
 	t, isKnown := r.wanted[id]
 	return t != nil || !isKnown && id >= r.nextID
 }
@@ -127,6 +132,11 @@ func (r *mirrorStream) open(page *nodev1.ReadRequest) error {
 			return err
 		}
 	}
+	for _, a := range page.GetAwaited() {
+		if err := r.await(a); err != nil {
+			return err
+		}
+	}
 	return nil
 }
 
@@ -147,7 +157,10 @@ func (r *mirrorStream) rewind(t catalog.Topic, offset record.Offset) error {
 // refuseOldTarget returns an error if an older mirror or target would copy t wrongly.
 func (r *mirrorStream) refuseOldTarget(t *catalog.Topic) error {
 	var why string
-	switch x := entry.Newest(entry.RowExtension(t.Name, entry.EssentialConfig(t.Config), ""), entry.SettingsExtension(t.KafkaSettings)); {
+	x := entry.Newest(
+		entry.RowExtension(t.Name, entry.EssentialConfig(t.Config), ""), entry.SettingsExtension(t.KafkaSettings), entry.HolesExtension(t.Transactions.IsUsed),
+	)
+	switch {
 	case x != "" && int(r.format) < x.Format():
 		why = string(x) + ", which its copy would lack"
 	case r.dones == nil && t.HasKeys():
@@ -198,6 +211,9 @@ func (r *mirrorStream) send(ctx context.Context, snd *call.Sender) error {
 		return err
 	}
 	if err := r.addLastHoles(resp, from); err != nil {
+		return err
+	}
+	if err := r.inferLostOutcomes(resp, from); err != nil {
 		return err
 	}
 	if err := r.announceAppendOnly(resp); err != nil {
@@ -265,7 +281,8 @@ func (r *mirrorStream) collect(ctx context.Context, resp *nodev1.ReadResponse) e
 		}
 		batchBytes += len(next.Records)
 		// Only the batch of a Kafka client is that large. It has no done, and its consumers may read a part of it anyway.
-		isTooLarge := batchBytes > 2*entry.MaxBatchBytes && next.Done == ""
+		name, _ := catalog.TransactionOf(next) // addBatch reports the error
+		isTooLarge := batchBytes > 2*entry.MaxBatchBytes && (next.Done == "" || name != record.Transaction{})
 		if size >= mirrorReadBytes && (isOtherBatch || isTooLarge || r.isAfterCompacted(next, &last)) {
 			return err
 		}
@@ -276,7 +293,7 @@ func (r *mirrorStream) collect(ctx context.Context, resp *nodev1.ReadResponse) e
 		last = *next
 		size += len(next.Records)
 		for _, b := range resp.Batches[n:] {
-			size += entry.CopyOverhead + len(b.GetTopic()) + len(b.GetDone()) + len(b.GetRun())
+			size += entry.CopyOverhead + len(b.GetTopic()) + len(b.GetDone()) + len(b.GetRun()) + len(b.GetOutcome())
 		}
 		r.scanner.Advance()
 	}
@@ -290,14 +307,24 @@ func (r *mirrorStream) isAfterCompacted(next, last *pack.Batch) bool {
 
 // addBatch adds the wanted records of a batch to resp.
 func (r *mirrorStream) addBatch(ctx context.Context, resp *nodev1.ReadResponse, b *pack.Batch) error {
+	if b.Topic == record.OutcomesTopicID {
+		return r.addOutcome(resp, b)
+	}
 	if _, isKnown := r.wanted[b.Topic]; !isKnown && b.Topic >= r.nextID {
 		if err := r.discover(b.Topic); err != nil {
 			return err
 		}
 	}
 	t := r.wanted[b.Topic]
-	if t == nil || t.next >= b.Next() {
+	if t == nil {
 		return nil
+	}
+	name, err := r.notePassed(b)
+	if err != nil || t.next >= b.Next() {
+		return err
+	}
+	if name != (record.Transaction{}) && !r.wants(record.OutcomesTopicID) { // the topic has got them since the stream began
+		return upgradeError(t.name, string(entry.TransactionExtension))
 	}
 	// Check in each message, since the stream's own grant survives the loss of one topic's permission.
 	if n := len(resp.Batches); n == 0 || resp.Batches[n-1].GetTopicId() != b.Topic {
@@ -324,11 +351,14 @@ func (r *mirrorStream) addBatch(ctx context.Context, resp *nodev1.ReadResponse, 
 		resp.Topics = append(resp.Topics, t.announce)
 		t.announce = nil
 	}
-	if b.IsHole() { // this cluster is a copy, or was restored
+	if b.IsHole() && name == (record.Transaction{}) { // this cluster is a copy, or was restored
 		return r.addHole(resp, b.Next(), b)
 	}
 	if err := r.addHole(resp, b.First, b); err != nil {
 		return err
+	}
+	if b.IsHole() {
+		return r.addAborted(resp, name, b)
 	}
 	return r.addRecords(ctx, resp, t, b, b.Next())
 }
@@ -355,6 +385,12 @@ func (r *mirrorStream) addRecords(ctx context.Context, resp *nodev1.ReadResponse
 	t.next = to
 	if r.dones == nil {
 		return refuseScheduled(sent, r.s.Clock())
+	}
+	name, err := catalog.TransactionOf(b)
+	if err == nil && name != (record.Transaction{}) {
+		sent.Index = b.Index
+		sent.Transaction, err = r.tag(name, b)
+		return err
 	}
 	return r.dones.describe(ctx, sent, b)
 }
