@@ -64,6 +64,8 @@ var forwardedSteps = []forwardedStep{
 	{command: "group list", want: "^GROUP"},
 	{command: "group describe", args: "c", code: 1, want: "does not exist"},
 	{command: "group reset", args: "-topic t -to 1 -dry-run g", want: `\nt +0 +- +1 `},
+	{command: "transaction list", want: "^TRANSACTIONAL ID"},
+	{command: "transaction abort", args: "-yes billing", code: 1, want: "no such open transaction"},
 	{command: "cursor rewind", args: "-topic t -to earliest c"},
 	{command: "cursor delete", args: "-topic t c"},
 	{command: "queue create", args: "-topic t q"},

@@ -21,8 +21,8 @@ const shownPartitions = 3
 type transactionJSON struct {
 	ID             string                     `json:"transactional_id"`
 	ProducerID     int64                      `json:"producer_id,string"`
-	AgeMs          uint64                     `json:"age_ms"`
-	TimeoutMs      uint64                     `json:"timeout_ms"`
+	AgeSeconds     float64                    `json:"age_seconds"`
+	TimeoutSeconds float64                    `json:"timeout_seconds"`
 	PartitionCount uint32                     `json:"partition_count"`
 	Partitions     []transactionPartitionJSON `json:"partitions"`
 }
@@ -34,7 +34,10 @@ type transactionPartitionJSON struct {
 }
 
 func newTransactionJSON(t *logv1.Transaction) transactionJSON {
-	out := transactionJSON{t.GetTransactionalId(), t.GetProducerId(), t.GetAgeMs(), t.GetTimeoutMs(), t.GetPartitionCount(), []transactionPartitionJSON{}}
+	out := transactionJSON{
+		ID: t.GetTransactionalId(), ProducerID: t.GetProducerId(), AgeSeconds: float64(t.GetAgeMs()) / 1000, TimeoutSeconds: float64(t.GetTimeoutMs()) / 1000,
+		PartitionCount: t.GetPartitionCount(), Partitions: []transactionPartitionJSON{},
+	}
 	for _, p := range t.GetPartitions() {
 		out.Partitions = append(out.Partitions, transactionPartitionJSON{p.GetTopic(), p.GetPartition(), p.GetOffset()})
 	}
@@ -54,14 +57,14 @@ func (t transactionJSON) holds() string {
 }
 
 func (t transactionJSON) age() time.Duration {
-	return (time.Duration(t.AgeMs) * time.Millisecond).Round(time.Second)
+	return time.Duration(t.AgeSeconds * float64(time.Second)).Round(time.Second)
 }
 
 func (t transactionJSON) row() []any {
 	if t.ID == "" {
 		return []any{"(in the mirror's source)", t.age(), "-", t.holds()}
 	}
-	return []any{t.ID, t.age(), time.Duration(t.TimeoutMs) * time.Millisecond, t.holds()}
+	return []any{t.ID, t.age(), time.Duration(t.TimeoutSeconds * float64(time.Second)).Round(time.Millisecond), t.holds()}
 }
 
 func listTransactions(ctx context.Context, connect *cli.Connect, topic string) (open *logv1.ListTransactionsResponse, _ error) {
@@ -79,8 +82,8 @@ func transactionListCommand() cli.Command {
 		Long: `Lists the open transactions of Kafka's producers, oldest first. -address is a proxy or any node.
 
 Readers of a partition wait at the first record of an open transaction, which HOLDS names. The
-leader aborts a transaction after its TIMEOUT. You see those that write to a topic that you may see,
-and those whose id you may use.`,
+leader aborts a transaction after its TIMEOUT. You see those that write to a topic that you may
+see, and those whose id you may use.`,
 		Examples: `transaction list
 transaction list -topic orders -format json`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
@@ -107,11 +110,11 @@ func transactionAbortCommand() cli.Command {
 		Name:     "transaction abort",
 		Synopsis: "Abort an open Kafka transaction",
 		Args:     "<transactional id>",
-		Long: `Aborts the open transaction of a transactional id, as its timeout would. Nobody reads its records,
-its readers go on, and its producer gets an error.
+		Long: `Aborts the open transaction of a transactional id, as its timeout would. Nobody reads its
+records, its readers go on, and its producer gets an error.
 
-Use it for a producer that will not return. A stopped Flink job commits its last transaction when it
-is restored, and loses those records if you abort it. The command needs the permission
+Use it for a producer that will not return. A stopped Flink job commits its last transaction when
+it is restored, and loses those records if you abort it. The command needs the permission
 produce.transaction on the id, or an administrator.`,
 		Examples: `transaction abort billing-1
 transaction abort -yes billing-1`,

@@ -118,7 +118,7 @@ func upgrade(ctx context.Context, env cli.Env, connect *cli.Connect, format cli.
 		return format.Answer(env.Stdout, r, fmt.Sprintf("==> The cluster can switch from format %d to format %d; nothing was changed\n", r.Previous, r.Format))
 	case !yes:
 		warning := fmt.Sprintf("The switch from format %d to format %d cannot be undone: you can no longer roll back to an older version.\n"+
-			"First upgrade all proxies, mirrors and backup programs.", r.Previous, r.Format)
+			"First upgrade all proxies, mirrors and backup programs. Older ones stop at a topic that Kafka's transactions have used.", r.Previous, r.Format)
 		if err := confirm(env, format, warning, "upgrade"); err != nil {
 			return err
 		}

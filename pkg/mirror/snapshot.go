@@ -90,7 +90,11 @@ func (s *session) copySnapshot(ctx context.Context) error {
 	if s.current.isSealed() {
 		// The last snapshot of a promotion counts only if nothing came between its comparison and its copy.
 		isDone = isDone && due == s.current && w.overtaken == ""
-		// A seal refuses further records, so each open transaction ends soon, at the latest by its timeout.
+		// A seal refuses further records, so most transactions end at once. The retries wait for that, but not for a dead
+		// producer's timeout: all writers have no cluster meanwhile.
+		if s.isCatchUp && s.current.hasOpenTransactions() {
+			return errOpenTransactions
+		}
 		isDone = isDone && !due.hasOpenTransactions()
 	}
 	s.hasConsumers = s.hasConsumers || isDone

@@ -1,12 +1,16 @@
 package mirror
 
 import (
+	"errors"
 	"slices"
 
 	"github.com/logd-io/logd/internal/rpc/apiconf"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/record"
 )
+
+var errOpenTransactions = errors.New("the source has open Kafka transactions, which a promotion would abort; " +
+	"let their producers end them, or use logd transaction list and abort there")
 
 // awaited returns the transactions that are open in the copy, for a stream that brings their outcomes.
 func (p *pair) awaited() (all []*nodev1.AwaitedTransaction) {

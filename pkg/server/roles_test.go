@@ -78,8 +78,10 @@ var allowedRoles = map[string]string{
 	"/node.v1.Kafka/FetchOffsets":      "proxy admin",
 	"/node.v1.Kafka/DeleteOffsets":     "proxy admin",
 	"/node.v1.Kafka/DeleteGroups":      "proxy admin",
-	"/node.v1.Node/AppendKafka":        "proxy admin",
-	"/node.v1.Mirror/Describe":         "admin", "/node.v1.Mirror/Read": "admin", "/node.v1.Mirror/Copy": "admin",
+	"/node.v1.Kafka/Transact":          "proxy admin", "/node.v1.Kafka/DescribeTransactions": "proxy admin",
+	"/log.v1.Transactions/List": "client proxy admin", "/log.v1.Transactions/Abort": "client proxy admin",
+	"/node.v1.Node/AppendKafka": "proxy admin",
+	"/node.v1.Mirror/Describe":  "admin", "/node.v1.Mirror/Read": "admin", "/node.v1.Mirror/Copy": "admin",
 	"/node.v1.Mirror/DescribePages": "admin", "/node.v1.Mirror/ReadPages": "admin",
 	"/node.v1.Mirror/ChangeLink": "admin", "/node.v1.Mirror/ChangeCopies": "admin", "/node.v1.Mirror/StartTopic": "admin",
 }
@@ -87,7 +89,7 @@ var allowedRoles = map[string]string{
 func TestRolesPerMethod(t *testing.T) {
 	r := start(t)
 	all := map[string]bool{} // by full method name: whether it is a streaming method
-	for _, sd := range []grpc.ServiceDesc{logv1.Log_ServiceDesc, logv1.Topics_ServiceDesc, logv1.Jobs_ServiceDesc, logv1.Keys_ServiceDesc, logv1.Groups_ServiceDesc, nodev1.Node_ServiceDesc, nodev1.Mirror_ServiceDesc, nodev1.Kafka_ServiceDesc} {
+	for _, sd := range []grpc.ServiceDesc{logv1.Log_ServiceDesc, logv1.Topics_ServiceDesc, logv1.Jobs_ServiceDesc, logv1.Keys_ServiceDesc, logv1.Groups_ServiceDesc, logv1.Transactions_ServiceDesc, nodev1.Node_ServiceDesc, nodev1.Mirror_ServiceDesc, nodev1.Kafka_ServiceDesc} {
 		for _, m := range sd.Methods {
 			all["/"+sd.ServiceName+"/"+m.MethodName] = false
 		}

@@ -38,6 +38,8 @@ replica.fetch.backoff.ms=100
 # A deleted topic leaves the disk at once, and not during a later measurement.
 log.segment.delete.delay.ms=200
 log.initial.task.delay.ms=1000
+# Fifty idle partitions would slow down the replication of all later loads.
+transaction.state.log.num.partitions=3
 %s
 `
 
@@ -167,6 +169,9 @@ func (b *bench) warmBrokers(ctx context.Context) *brokers {
 			d /= 10
 		}
 		b.measure(ctx, "warm-up of "+s.name, func() figures { return b.runWorkload(ctx, s, w, d) })
+		if !w.isBulk {
+			b.runTransactions(ctx, s, 16, d/2)
+		}
 	}
 	fmt.Printf("\nKafka has warmed up for %s, and its JIT has taken %s of CPU time.\n", time.Since(begun).Round(time.Second), jitCPU(k.nodes).Round(time.Second))
 	return k

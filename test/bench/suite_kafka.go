@@ -31,6 +31,8 @@ var kafkaSuite = suite{
 		streams("stream-default", func(_ *bench, v values) workload { return defaultStream(v) }, []work.Kind{work.JSON}, small, large),
 		streams("stream-lz4", func(b *bench, v values) workload { return b.oneStream(v, true) }, allKinds, large),
 		reading("read", false),
+		{"transactions", transactions},
+		{"beside-transactions", besideTransactions},
 		{"one", func(ctx context.Context, b *bench) { b.compareSystems(ctx, b.singleProduces(1, 1, 1)) }},
 		{"tail", func(ctx context.Context, b *bench) { b.compareSystems(ctx, b.deliveries()) }},
 		{"idle", idleSystems},

@@ -146,8 +146,8 @@ func (w *world) checkNewRecords(t *topic, s *seenTopic) {
 		t.append(r)
 	}
 	w.checkTicks(t, s)
-	if s.Next != t.next() {
-		w.violation("wrong end", "topic %s ends at %d, not %d", t.name, s.Next, t.next())
+	if s.Next != t.next() || s.Next-s.Undecided != t.stable() {
+		w.violation("wrong end", "topic %s ends at %d with %d undecided, not at %d with %d", t.name, s.Next, s.Undecided, t.next(), t.next()-t.stable())
 	}
 }
 
@@ -158,6 +158,10 @@ func (w *world) checkRecords(t *topic, s *seenTopic) {
 		describe := func() string { return describeRecord(t, r) }
 		got := s.records[r.offset]
 		switch {
+		case r.offset >= t.stable():
+			if got != nil || s.Lowest > t.stable() {
+				w.violation("open record passed", "%s", describe())
+			}
 		case got != nil && !r.isReadable():
 			w.violation("exists again", "%s", describe())
 		case got != nil:
@@ -269,7 +273,7 @@ func (w *world) checkCursors(t *topic, s *seenTopic) {
 // firstFrom returns the first readable record from an offset on, or nil.
 func (t *topic) firstFrom(offset uint64) *item {
 	for _, r := range t.readable() {
-		if r.offset >= offset {
+		if offset <= r.offset && r.offset < t.stable() {
 			return r
 		}
 	}

@@ -88,7 +88,7 @@ func wanted() (names []string) {
 		"call ": {
 			"delete topic", "delete queue", "delete cursor", "read cursor", "erase key", "pack", "compact", "run", "purge by age", "rewind to earliest",
 			"move key", "receive unknown", "finish batch", "upgrade",
-			"CreateTopics", "CreatePartitions", "DeleteTopics", "OffsetDelete", "DeleteGroups", "LeaveGroup", "reset group",
+			"CreateTopics", "CreatePartitions", "DeleteTopics", "OffsetDelete", "DeleteGroups", "LeaveGroup", "reset group", "commit", "abort",
 		},
 	} {
 		for _, name := range all {

@@ -200,7 +200,11 @@ func (w *world) produceKafka(t *topic, records ...*logv1.Record) {
 }
 
 func appendKafka(ctx context.Context, cl *client.Client, t *topic, records []*logv1.Record) error {
-	part := &nodev1.Part{Topic: fmt.Sprint(t.base(), ":", t.number()), Count: uint32(len(records)), Kafka: &nodev1.KafkaBatch{ProducerId: -1}}
+	return appendKafkaBatch(ctx, cl, t, &nodev1.KafkaBatch{ProducerId: -1}, records)
+}
+
+func appendKafkaBatch(ctx context.Context, cl *client.Client, t *topic, header *nodev1.KafkaBatch, records []*logv1.Record) error {
+	part := &nodev1.Part{Topic: fmt.Sprint(t.base(), ":", t.number()), Count: uint32(len(records)), Kafka: header}
 	for _, r := range records {
 		encoded, err := proto.Marshal(r)
 		if err != nil {

@@ -58,6 +58,7 @@ type topic struct {
 	start          reportedStart
 	cuts           cutHistory
 	requests       []*logv1.NewJob // those of the last Jobs.Add
+	transaction    *transaction    // nil unless it has open records
 }
 
 // item is a record, a tombstone or a dead letter.
@@ -80,6 +81,8 @@ type item struct {
 	isTombstone bool
 	isErased    bool
 	isPacked    bool // certainly; any record may be
+	isOpen      bool
+	isAborted   bool
 
 	priority      uint32
 	requestID     string
@@ -183,25 +186,27 @@ func (t *topic) append(r *item) {
 	}
 	r.isTombstone = r.isTombstone || t.deletesByNull(r)
 	r.note("appended: key %q, %d bytes, tombstone %t, with %v", r.key, len(r.value), r.isTombstone, t.config)
-	for _, older := range t.withKey(r.key) {
-		if older.replacedBy == nil {
-			older.replacedBy = r
-			older.note("offset %d has the same key", r.offset)
-		}
-		if r.isTombstone && older.deletedBy == nil {
-			older.deletedBy = r
-			older.note("offset %d deletes its key", r.offset)
-		}
-	}
 	t.records = append(t.records, r)
-	for _, q := range t.queues {
-		q.add(r, false)
+	if !r.isOpen {
+		t.reveal(r)
+	}
+}
+
+// noteLater notes a later record of the same key.
+func (r *item) noteLater(later *item) {
+	if r.replacedBy == nil || later.offset < r.replacedBy.offset {
+		r.replacedBy = later
+		r.note("offset %d has the same key", later.offset)
+	}
+	if later.isTombstone && (r.deletedBy == nil || later.offset < r.deletedBy.offset) {
+		r.deletedBy = later
+		r.note("offset %d deletes its key", later.offset)
 	}
 }
 
 // add gives the queue a new job, unless workers never get that record.
 func (q *queue) add(r *item, isUnread bool) {
-	if !r.isTombstone && !r.isErased && r.isFor(q) {
+	if !r.isTombstone && !r.isErased && !r.isOpen && r.isFor(q) {
 		q.jobs[r.offset] = &job{record: r, isTracked: !r.dueAt.IsZero() || r.priority > 0, dueAt: r.dueAt, priority: r.priority, isUnread: isUnread}
 	}
 }
@@ -263,7 +268,7 @@ func (t *topic) hasJob(r *item) bool {
 func (t *topic) readable() []*item { return filter(t.records[t.lowest:], (*item).isReadable) }
 
 func (t *topic) withKey(key string) []*item {
-	return filter(t.records, func(r *item) bool { return key != "" && r.key == key })
+	return filter(t.records, func(r *item) bool { return key != "" && r.key == key && !r.isOpen })
 }
 
 func filter[T any](all []T, keep func(T) bool) (kept []T) {

@@ -101,10 +101,11 @@ func readJobs(listed iter.Seq2[*logv1.Job, error]) (map[uint64]*logv1.Job, error
 }
 
 func (s *seenTopic) readRecords(ctx context.Context, t *client.Topic) error {
-	if s.Lowest == s.Next {
+	stable := s.Next - s.Undecided
+	if s.Lowest >= stable {
 		return nil
 	}
-	return t.WithTimes().ConsumeRange(ctx, s.Lowest, s.Next, func(r *logv1.Record) error {
+	return t.WithTimes().ConsumeRange(ctx, s.Lowest, stable, func(r *logv1.Record) error {
 		s.records[r.Offset] = r
 		return nil
 	})

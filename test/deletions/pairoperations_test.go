@@ -112,7 +112,9 @@ func deleteOwnKey(w *world, t *topic) {
 // eraseOthers erases one record by its offset, and another by its key.
 func eraseOthers(w *world, t *topic) {
 	w.produce(t, 20, 0, otherKey, otherKey)
-	w.eraseRecord(t, t.records[t.next()-1])
+	if t.transaction == nil { // an erasure by offset reads its record, and so would wait
+		w.eraseRecord(t, t.records[t.next()-1])
+	}
 	w.eraseKey(t, otherKey)
 }
 

@@ -50,6 +50,9 @@ var protections = []protection{
 	}},
 	{"deleted key", guardDeletedKey},
 
+	{"open record", guardOpenRecord},
+	{"value before an abort", guardValueBeforeAbort},
+
 	{"keep_unfinished", func(w *world, t *topic) func() bool { return w.guardUnfinished(t, 0) }},
 	{"pinned job", func(w *world, t *topic) func() bool { return w.guardUnfinished(t, longTime) }},
 	{"dead_age", func(w *world, t *topic) func() bool {

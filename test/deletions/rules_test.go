@@ -145,9 +145,9 @@ func (t *topic) mayPass(r *item) bool {
 	return len(t.queues) > 0
 }
 
-// mayCount reports whether a record may have counted towards a size since the last check.
+// mayCount reports whether a record may have counted towards a size since the last check. An aborted one counts until it is purged.
 func (r *item) mayCount() bool {
-	return r.isReadable() || time.Since(r.goneAt) < sizeDelay+checkInterval
+	return r.isReadable() || r.isAborted || time.Since(r.goneAt) < sizeDelay+checkInterval
 }
 
 // maxBytes returns an upper bound of the size of the readable records from an offset on.
@@ -337,6 +337,9 @@ type deadlines map[cause]time.Duration
 func (m *model) mustDelete(t *topic, r *item) deadlines {
 	v := view{t.config, m.voters[0].file.Retain}
 	due := deadlines{}
+	if t.transaction != nil { // its batch may be the one that retention or compaction waits for
+		return due
+	}
 	isPassed := !v.KeepUnfinished || t.lastOfBatch(r) < t.passed() && !t.awaitsLag(r)
 	if isPassed && !t.mayKeepStart() {
 		// "A record may outlive its age by about 3% or a few seconds."

@@ -72,7 +72,8 @@ var (
 		"Cursors.Max": {1}, "Cursors.MaxPerPrincipal": {1},
 		"Queues.Max": {1}, "Queues.MaxPerPrincipal": {1}, "Queues.MaxJobs": {3}, "Queues.Create": {new(false)},
 		"RequestIDs.Max": {1}, "RequestIDs.Age": {2 * time.Minute},
-		"Limits.ProduceRate": {1 << 20}, "Limits.ConsumeRate": {1 << 20}, "Limits.RequestRate": {10},
+		"Transactions.MaxTimeout": {2 * time.Hour},
+		"Limits.ProduceRate":      {1 << 20}, "Limits.ConsumeRate": {1 << 20}, "Limits.RequestRate": {10},
 		"LogLevel":            {"warn"},
 		"Retain.TrustClock":   {true}, // it matters only in idleWeek
 		"Raft.KeepSlowLeader": {true},

@@ -72,6 +72,7 @@ var steps = []step{
 	{1, onCursor((*world).deleteCursor)},
 
 	{6, (*world).produceSomeNulls},
+	{5, (*world).transact},
 	{7, func(w *world, t *topic) { w.alterConfigs(t, w.drawPairs(), w.oneIn(4)) }},
 	{1, func(w *world, _ *topic) { w.createTopics(pick(w, topicNames...), pick(w, 1, 2), w.drawPairs()) }},
 	{1, func(w *world, t *topic) { w.createPartitions(t, pick(w, 2, 3)) }},

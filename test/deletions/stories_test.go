@@ -15,7 +15,7 @@ var stories = []func(w *world, t *topic, detour func() bool){
 	sharedAge, pinnedJobs, pinnedKeys, droppedJobs, deadJobs, deadLetters, deletedKeys, busyKey, fullCluster, disputedLimits, disputedKeys, agreedBlock, lowQuotas,
 	auditTrail, periodicJobs, settledLetters, overlappingBatches, formatSwitch,
 	changingPolicy, laggingCompaction, disputedLag, growingTopic, movedKeys, cutKeys, splitMajority, busyNeighbour,
-	groupCleanup, uniqueJobs, forgottenJobs, returningJobs, replayedTopic, lateCompaction, changingCompression,
+	groupCleanup, uniqueJobs, forgottenJobs, returningJobs, replayedTopic, lateCompaction, changingCompression, waitingTransactions,
 }
 
 // tell runs a story on a new topic, and then random steps.

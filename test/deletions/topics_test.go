@@ -121,6 +121,9 @@ func (w *world) trim(t *topic, before uint64) {
 }
 
 func (w *world) noteTrim(t *topic, before uint64, c cause) {
+	if before > t.stable() {
+		w.violation("not refused", "a trim of %s passes the open record %d", t.name, t.stable())
+	}
 	if before > t.lowest {
 		w.checkUnprotected(t)
 	}
@@ -178,6 +181,9 @@ func (w *world) eraseKey(t *topic, key string) {
 	var deletedIn []*topic
 	w.call("erase key", key+" of "+t.name, func(ctx context.Context, cl *client.Client) error {
 		erasure, err := retryAfterGrowth(func() (client.Erasure, error) { return cl.Topic(t.name).EraseKey(ctx, []byte(key)) })
+		if t.transaction != nil && erasure.ID == 0 { // it waits for a record that it may have to erase
+			return fmt.Errorf("%w: %w", errExpected, err)
+		}
 		if err != nil && erasure.ID == 0 || apierr.ReasonOf(err) == apierr.ReasonAppendOnly {
 			return err
 		}
@@ -251,6 +257,7 @@ func (w *world) pack(compacted *topic) {
 	}
 	// The wait includes nodes that are down, and compaction needs the voters' agreement.
 	canWait := w.isSettled() && !slices.ContainsFunc(w.cluster.nodes, (*node).isDown)
+	canWait = canWait && (compacted == nil || compacted.transaction == nil) // a compaction waits for open records
 	began := time.Now()
 	w.call(name, req.Topic, func(ctx context.Context, cl *client.Client) error {
 		res, err := logv1.NewTopicsClient(cl.Conn()).Erase(ctx, req)

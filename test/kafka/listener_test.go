@@ -37,15 +37,6 @@ func TestEachAddressAdvertisesItself(t *testing.T) {
 	}
 }
 
-func TestTheLogSaysThatTransactionsAreMissing(t *testing.T) {
-	t.Parallel()
-	p := start(t, oneNode).addProxy()
-	found := ask[*kmsg.FindCoordinatorResponse](dial(t, p.broker), &kmsg.FindCoordinatorRequest{Version: 4, CoordinatorType: 1, CoordinatorKeys: []string{"tx"}})
-	require.Equal(t, kerr.TransactionalIDAuthorizationFailed.Code, found.Coordinators[0].ErrorCode)
-	p.awaitLine(t, "logd has no Kafka transactions")
-	p.awaitLine(t, "client_id=test")
-}
-
 // KF9.
 func TestABadFrameClosesOnlyItsConnection(t *testing.T) {
 	t.Parallel()
@@ -58,15 +49,15 @@ func TestABadFrameClosesOnlyItsConnection(t *testing.T) {
 	}
 	other := dial(t, p.broker)
 	for cause, sent := range map[string]string{
-		"HTTP and gRPC are at":              "GET / HTTP/1.1\r\n\r\n",
-		"the client uses TLS":               "\x16\x03\x01\x02\x00",
-		"max.request.size":                  frame(-1, kmsg.Produce, 3),
-		"ends within its header":            frame(3, kmsg.Metadata, 1),
-		"limit of 4194304":                  frame(5<<20, kmsg.Metadata, 1),
-		"exceeds the limit of 100000":       frame(0, kmsg.Metadata, 1, 0x7f, 0xff, 0xff, 0xff),
-		"is malformed":                      frame(0, kmsg.Heartbeat, 0, 0x7f, 0xff),
-		"does not serve the request EndTxn": frame(0, kmsg.EndTxn, 0),
-		"versions 4 to 13, not 3":           frame(0, kmsg.Fetch, 3),
+		"HTTP and gRPC are at":            "GET / HTTP/1.1\r\n\r\n",
+		"the client uses TLS":             "\x16\x03\x01\x02\x00",
+		"max.request.size":                frame(-1, kmsg.Produce, 3),
+		"ends within its header":          frame(3, kmsg.Metadata, 1),
+		"limit of 4194304":                frame(5<<20, kmsg.Metadata, 1),
+		"exceeds the limit of 100000":     frame(0, kmsg.Metadata, 1, 0x7f, 0xff, 0xff, 0xff),
+		"is malformed":                    frame(0, kmsg.Heartbeat, 0, 0x7f, 0xff),
+		"does not serve the request Vote": frame(0, kmsg.Vote, 0),
+		"versions 4 to 13, not 3":         frame(0, kmsg.Fetch, 3),
 	} {
 		conn := dial(t, p.broker)
 		_, err := io.WriteString(conn, sent)

@@ -178,12 +178,10 @@ func TestProduce(t *testing.T) {
 		req.Acks = 2
 		conn.send(req)
 		requireProduceError(conn, kerr.InvalidRequiredAcks)
-		req.Acks = 1
-		req.TransactionID = new("tx")
+		req = kafkabatch.Request(topic, producedPair(0).From(7, 0, 0).InTransaction())
+		req.TransactionID = new("unknown")
 		conn.send(req)
-		requireProduceError(conn, kerr.TransactionalIDAuthorizationFailed)
-		refused := ask[*kmsg.InitProducerIDResponse](conn, &kmsg.InitProducerIDRequest{TransactionalID: req.TransactionID})
-		require.Equal(t, kerr.TransactionalIDAuthorizationFailed.Code, refused.ErrorCode)
+		requireProduceError(conn, kerr.InvalidProducerIDMapping)
 		req.Acks = 0
 		conn.send(req)
 		conn.requireClosed()

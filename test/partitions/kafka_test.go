@@ -7,6 +7,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/logd-io/logd/internal/testutil/txntest"
 )
 
 // partitioners return a key's partition among n. luck is a random number, which is the same for all twins.
@@ -37,18 +39,48 @@ func (w *world) connectKafka() {
 
 // writeThroughKafka writes values, and sometimes a null value, which deletes its key.
 func (w *world) writeThroughKafka() {
-	partitioner := partitioners[w.rand.IntN(len(partitioners))]
-	writes := w.someWrites(5)
-	if w.rand.IntN(4) == 0 {
-		writes[0].value = tombstone
+	writes, records := w.drawKafkaWrites()
+	w.noteKafkaWrites(writes)
+	require.NoError(w.t, w.kafka.ProduceSync(w.ctx, records...).FirstErr())
+}
+
+// transact writes to all twins in one transaction. While that is open, and after an abort, every key must have its old value.
+func (w *world) transact() {
+	writes, records := w.drawKafkaWrites()
+	producer := txntest.New(w.t, w.cluster.Kafka(), "twins").Write(records...)
+	defer producer.Close()
+	w.logf("that transaction is open")
+	for _, r := range writes {
+		w.readVersion(r.key)
 	}
-	w.logf("write %v through Kafka, by %s", writes, partitioner.name)
-	var records []*kgo.Record
+	if w.rand.IntN(2) == 0 {
+		w.logf("abort")
+		producer.Abort()
+		return
+	}
+	w.logf("commit")
+	producer.Commit()
+	w.noteKafkaWrites(writes)
+}
+
+func (w *world) noteKafkaWrites(writes []write) {
 	for _, r := range writes {
 		w.model.write(r)
 		if r.value != tombstone {
 			w.model.jobs.add(r)
 		}
+	}
+}
+
+// drawKafkaWrites returns some writes, and their records for all twins.
+func (w *world) drawKafkaWrites() (writes []write, records []*kgo.Record) {
+	partitioner := partitioners[w.rand.IntN(len(partitioners))]
+	writes = w.someWrites(5)
+	if w.rand.IntN(4) == 0 {
+		writes[0].value = tombstone
+	}
+	w.logf("write %v through Kafka, by %s", writes, partitioner.name)
+	for _, r := range writes {
 		key, luck := []byte(r.key), w.rand.IntN(42)
 		for _, tw := range w.twins {
 			partition := int32(partitioner.choose(key, int(tw.partitions), luck))
@@ -61,5 +93,5 @@ func (w *world) writeThroughKafka() {
 			}
 		}
 	}
-	require.NoError(w.t, w.kafka.ProduceSync(w.ctx, records...).FirstErr())
+	return writes, records
 }

@@ -17,7 +17,7 @@ import (
 var steps = []func(*world){
 	(*world).put, (*world).putInPartition, (*world).delete, (*world).writeThroughKafka, (*world).writeThroughKafka,
 	(*world).readVersions, (*world).putIfUnchanged, (*world).putIfUnchanged, (*world).putIfExistence, (*world).work,
-	(*world).switchCompression,
+	(*world).switchCompression, (*world).transact, (*world).transact,
 }
 
 // play runs rounds of random steps, each with one rare event at a random place. Every seed has all these events.

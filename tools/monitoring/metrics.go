@@ -44,6 +44,7 @@ var sections = []section{
 	{nodeChapter, "Keys", `^logd_keys_`},
 	{nodeChapter, "Cursors and queues", `^logd_consumer`},
 	{nodeChapter, "Kafka groups", `^logd_kafka_`},
+	{nodeChapter, "Kafka transactions", `^logd_transaction`},
 	{nodeChapter, "Access", ``},
 	{proxyChapter, "Produces and reads", `^logproxy_forward_`},
 	{proxyChapter, "Routing", `^logproxy_(alien|discovery|hints|leader|route|upstream|watch)_`},

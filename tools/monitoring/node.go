@@ -184,6 +184,17 @@ func Node() Dashboard {
 				query{`sum(increase(logd_kafka_rebalances_total{@}[$__rate_interval]))`, "rebalances"},
 				query{`sum(increase(logd_kafka_members_expired_total{@}[$__rate_interval]))`, "members timed out"}),
 		}},
+		{"Kafka transactions", []Panel{
+			graph("Oldest transaction", "s", "Readers of its partitions wait for it. logd transaction list names it.",
+				query{`min(logd_transaction_oldest_seconds{@})`, "age"}),
+			graph("Transactions", "none", "A timeout discards the records of its transaction. The leader's log names the id.",
+				query{`max(logd_transactions_open{@})`, "open"},
+				query{`sum(increase(logd_transaction_timeouts_total{@}[$__rate_interval]))`, "timed out per interval"}),
+			graph("Transactional ids", "none", "They never expire by age. A full table evicts idle ones.",
+				query{`max(logd_transactional_ids{@})`, "ids"}),
+			graph("Tables of transactions", "percentunit", "The fullest table, or the fullest share of a principal.",
+				query{`max(logd_transaction_tables_used_ratio{@})`, "used"}),
+		}},
 		{"Packs", []Panel{
 			graph("Size of the packs", "bytes", "The compressed files with the older records. A pack is rewritten when half of it is reclaimable.",
 				query{`logd_packs_bytes{@}`, "packs " + perNode},

@@ -220,8 +220,8 @@ func (s *site) importBackup(file io.Reader) *copyCluster {
 	})
 }
 
-// restoreBucket makes a cluster from a restore point that has all changes so far. It downloads the packs.
-func (s *site) restoreBucket() *copyCluster {
+// awaitRestorePoint waits until a restore point has all changes so far.
+func (s *site) awaitRestorePoint() {
 	since := time.Now()
 	s.await(func() error {
 		if s.metrics(s.leader())["logd_bucket_restore_point_timestamp_seconds"] > float64(since.UnixNano())/1e9 {
@@ -231,6 +231,11 @@ func (s *site) restoreBucket() *copyCluster {
 		_, err := s.proxy.Topic(record.DefaultTopic).Cursor("restore").Rewind(s.ctx, 0)
 		return cmp.Or(err, errors.New("the restore point is too old"))
 	})
+}
+
+// restoreBucket makes a cluster from a new restore point. It downloads the packs.
+func (s *site) restoreBucket() *copyCluster {
+	s.awaitRestorePoint()
 	store, err := agent.OpenBucket(s.bucket, nil)
 	require.NoError(s.t, err)
 	defer store.Close()

@@ -55,5 +55,8 @@ func listOffsets(r *round, q *query) (cell, error) {
 	if err := kerr.ErrorForCode(found.ErrorCode); err != nil {
 		return "", err
 	}
+	if found.Offset < 0 {
+		return gotNotFound, nil
+	}
 	return ofSearch(uint64(found.Offset))
 }

@@ -38,8 +38,11 @@ func (q *query) isOwn(r result) bool {
 	return !q.isBare || r.partition != nil && *r.partition == q.partition
 }
 
-// isLast reports whether a result is the last record of the subject's partition.
-func (q *query) isLast(r result) bool { return q.isOwn(r) && r.GetOffset() == lastOffset }
+// isLast reports whether a result is the last record of the subject's partition. With an open subject, it is also any record
+// that the reader should have waited for. So a reader that waits only after such a record cannot pass.
+func (q *query) isLast(r result) bool {
+	return q.isOwn(r) && (r.GetOffset() == lastOffset || q.transaction == staysOpen && r.GetOffset() >= subjectOffset)
+}
 
 // isIntact reports whether r is what was appended at its offset.
 func (q *query) isIntact(r *logv1.Record) bool {
@@ -109,6 +112,11 @@ func (q *query) ofSelection(all results) (cell, error) {
 // ofRange is ofSelection for a reader that must also get the values after the subject. Without that condition, a reader
 // that returns nothing at all would pass for one that skips the subject.
 func (q *query) ofRange(all results) (cell, error) {
+	hasOlder := slices.ContainsFunc(all, func(r result) bool { return q.isOwn(r) && r.GetOffset() == olderOffset })
+	if q.transaction == staysOpen && hasOlder && !slices.ContainsFunc(all, q.isLast) {
+		_, err := q.ofSelection(all)
+		return gotEnd, err
+	}
 	for offset := uint64(nextOffset); offset < endOffset; offset++ {
 		isThere := slices.ContainsFunc(all, func(r result) bool { return q.isOwn(r) && r.GetOffset() == offset })
 		if !isThere && !q.written(offset).GetTombstone() {
@@ -137,6 +145,7 @@ var refusals = map[apierr.Reason]cell{
 	apierr.ReasonPartitioned:   gotPartitioned,
 	apierr.ReasonKeysDisabled:  gotRefused,
 	apierr.ReasonQueueNotFound: gotRefused,
+	apierr.ReasonNotRead:       gotWaiting,
 }
 
 // cellOf turns such an error into its cell, and passes everything else on.

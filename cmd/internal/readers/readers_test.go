@@ -5,6 +5,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -102,6 +103,7 @@ func testPlace(t *testing.T, tb table, p place) {
 	// These backups begin before the records get their states. Each round lets one of them finish.
 	finishFirstBackup := s.beginBackup()
 	finishSecondBackup := s.beginBackup()
+	s.endTransactions()
 
 	for _, sub := range s.subjects {
 		if sub.change != nil {
@@ -174,10 +176,19 @@ func (r *round) readRow(t *testing.T, sub *subject) {
 	}
 }
 
+// patience is how long a reader must wait to count as waiting. On a slow machine, a wrong reader may pass, but no right one fails.
+const patience = 200 * time.Millisecond
+
 // check compares one cell.
 func (r *round) check(column reader, q *query, want cell) {
 	q.ctx = testutil.Context(q.t, timeout)
+	if want == gotWaiting {
+		q.ctx = testutil.Context(q.t, patience)
+	}
 	got, err := cellOf(column.read(r, q))
+	if deadline, _ := q.ctx.Deadline(); err != nil && time.Until(deadline) < patience/2 { // a node gives up a little earlier
+		got, err = gotWaiting, nil
+	}
 	where := fmt.Sprintf("in the %s, %s, by the name %s", r.place, r.moment, q.topicName)
 	// Once a segment is packed, any checkpoint may remove it. On a slow machine, one comes before the first round.
 	if mayLackSegment := column.name == "dump" && r.place != inLog; mayLackSegment && strings.HasPrefix(q.name, "trimmed") && got == gotSkipped {

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/logd-io/logd/internal/testutil/largetest"
+	"github.com/logd-io/logd/internal/testutil/txntest"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
 	"github.com/logd-io/logd/pkg/record"
@@ -40,6 +41,7 @@ type state struct {
 	successor   successor // what follows the subject
 	isPinned    bool      // retention passes the subject, but its job keeps it
 	isLarge     bool      // the subject has 8 MiB, so a Kafka client writes it
+	transaction fate      // of the Kafka transaction that writes the subject
 
 	// isNull makes the tombstone begin as a null value, which change must turn into one.
 	isNull bool
@@ -55,6 +57,16 @@ const (
 	leavesKey successor = iota
 	replacesKey
 	deletesKey
+)
+
+// A fate says how a transaction ends. Until the records are in their place, it is open.
+type fate int
+
+const (
+	noTransaction fate = iota
+	staysOpen
+	commits
+	aborts
 )
 
 var states = []state{
@@ -74,6 +86,12 @@ var states = []state{
 	{name: "deleted, compacted", keys: client.KeysHistory, successor: deletesKey, change: compact},
 	{name: "tombstone", keys: client.KeysHistory, isTombstone: true},
 	{name: "large", keys: client.KeysHistory, isLarge: true},
+	{name: "open", transaction: staysOpen},
+	{name: "open, keys", keys: client.KeysHistory, transaction: staysOpen},
+	{name: "committed, keys", keys: client.KeysHistory, transaction: commits},
+	{name: "aborted", transaction: aborts},
+	{name: "aborted, keys", keys: client.KeysHistory, transaction: aborts},
+	{name: "aborted, compacted", keys: client.KeysNewest, transaction: aborts, change: compact},
 }
 
 var largeValue = sync.OnceValue(func() []byte { return largetest.Value(largetest.MaxValue) })
@@ -109,6 +127,21 @@ func compact(s *site, sub *subject) {
 	require.NoError(s.t, err)
 }
 
+// endTransactions commits and aborts, and lets the outcomes reach the site's place. The subjects' files stay as they are,
+// unless a merge happens to take them.
+func (s *site) endTransactions() {
+	s.disk.isFrozen.Store(s.place == inLog)
+	for _, sub := range s.subjects {
+		if sub.transaction == commits || sub.transaction == aborts {
+			require.NoError(s.t, sub.producer.TryEnd(sub.transaction == commits))
+		}
+	}
+	if s.place != inLog {
+		s.awaitRestorePoint()
+	}
+	s.settle()
+}
+
 // compactionLag outlasts the test, so that no topic is compacted unless its state asks for that.
 const compactionLag = 24 * time.Hour
 
@@ -121,6 +154,7 @@ type subject struct {
 	appended   time.Time // the subject's append time
 	// isCompressed gives the topic compression = zstd, and makes the subject's batch so large that it becomes a frame.
 	isCompressed bool
+	producer     *txntest.Producer // of the subject's transaction
 }
 
 // newSubjects returns three subjects for each state: in a topic with one partition, in a compressed one, and in the middle one
@@ -208,25 +242,34 @@ func (s *site) create(sub *subject) {
 	require.NoError(s.t, err)
 	s.fillOtherPartitions(sub)
 	s.appendRecords(sub, olderOffset)
-	if sub.isLarge {
-		r := sub.written(subjectOffset)
-		largetest.Write(s.t, s.Kafka(), &kgo.Record{
-			Topic: sub.topic, Partition: int32(sub.partition), Key: r.GetKey(), Value: r.GetValue(), Timestamp: timeOf(subjectOffset),
-		})
+	sub.appended = time.Now()
+	switch {
+	case sub.isLarge:
+		largetest.Write(s.t, s.Kafka(), sub.kafkaRecord())
 		s.appendRecords(sub, nextOffset)
-	} else {
+	case sub.transaction != noTransaction:
+		sub.producer = txntest.New(s.t, s.Kafka(), sub.topic).Write(sub.kafkaRecord())
+		s.appendRecords(sub, nextOffset)
+	default:
 		s.appendRecords(sub, subjectOffset, nextOffset)
 	}
 	s.appendRecords(sub, lastOffset)
 
-	// This read goes to a node. A proxy would remember the record for a second, also after its erasure.
-	stored, err := s.direct(s.Nodes()[0]).Topic(sub.partitionName()).WithTimes().ReadLinearizable(s.ctx, subjectOffset)
-	require.NoError(s.t, err)
-	sub.appended = time.Unix(0, stored.GetAppendTime())
-
+	if sub.transaction == noTransaction { // nothing tells the append time of an open record
+		// This read goes to a node. A proxy would remember the record for a second, also after its erasure.
+		stored, err := s.direct(s.Nodes()[0]).Topic(sub.partitionName()).WithTimes().ReadLinearizable(s.ctx, subjectOffset)
+		require.NoError(s.t, err)
+		sub.appended = time.Unix(0, stored.GetAppendTime())
+	}
 	if sub.allowsQueues() {
 		s.startWork(sub)
 	}
+}
+
+// kafkaRecord returns the subject as a Kafka client writes it.
+func (sub *subject) kafkaRecord() *kgo.Record {
+	r := sub.written(subjectOffset)
+	return &kgo.Record{Topic: sub.topic, Partition: int32(sub.partition), Key: r.GetKey(), Value: r.GetValue(), Timestamp: timeOf(subjectOffset)}
 }
 
 // fillOtherPartitions gives the other partitions the same offsets, so that a reader which confuses them gets a wrong value.
@@ -287,8 +330,10 @@ func (s *site) startWork(sub *subject) {
 	}
 	_, err = queue.Ack(s.ctx, receive())
 	require.NoError(s.t, err)
-	_, err = queue.Release(s.ctx, 0, receive())
-	require.NoError(s.t, err)
+	if sub.transaction == noTransaction { // the queue waits for an open subject
+		_, err = queue.Release(s.ctx, 0, receive())
+		require.NoError(s.t, err)
+	}
 }
 
 // longLeases returns settings with which no lease expires during the test.

@@ -32,6 +32,8 @@ const (
 	gotGone           cell = "gone"
 	gotRefused        cell = "refused"
 	gotPartitioned    cell = "partitioned"
+	gotWaiting        cell = "waits"
+	gotEnd            cell = "ends"
 
 	yes cell = "yes"
 	no  cell = "no"

@@ -783,6 +783,29 @@ tests:
     promql_expr_test:
       - {expr: 'count_over_time(ALERTS{alertstate="firing"}[80m])', eval_time: 80m, exp_samples: []}
 
+  - name: LogdTransactionOld, but not for a node that has missed its end
+    interval: 1m
+    input_series:
+      - {series: 'up{cluster="c",job="logd",instance="n1"}', values: '1x30'}
+      - {series: 'logd_replica_leader{cluster="c",job="logd",instance="n1"}', values: '1x30'}
+      - {series: 'logd_transaction_oldest_seconds{cluster="c",job="logd",instance="n1"}', values: '0+60x10 0x20'}
+      - {series: 'logd_transaction_oldest_seconds{cluster="c",job="logd",instance="n2"}', values: '0+60x30'}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 5m, exp_samples: []}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 8m, exp_samples: [{labels: '{alertname="LogdTransactionOld"}', value: 1}]}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 12m, exp_samples: []}
+
+  - name: LogdTransactionsNearLimit
+    interval: 1m
+    input_series:
+      - {series: 'up{cluster="c",job="logd",instance="n1"}', values: '1x30'}
+      - {series: 'logd_replica_leader{cluster="c",job="logd",instance="n1"}', values: '1x30'}
+      - {series: 'logd_transaction_tables_used_ratio{cluster="c",job="logd",instance="n1"}', values: '0.5x4 0.9x15 0.1x10'}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 14m, exp_samples: []}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 17m, exp_samples: [{labels: '{alertname="LogdTransactionsNearLimit"}', value: 1}]}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 23m, exp_samples: []}
+
   - name: LogdJobsLost
     interval: 1m
     input_series:

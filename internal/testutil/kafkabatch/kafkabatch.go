@@ -100,6 +100,12 @@ func (b Batch) From(producer int64, epoch int16, sequence int32) Batch {
 	return b
 }
 
+// InTransaction returns b as the batch of a transaction. Its request must name the transactional id.
+func (b Batch) InTransaction() Batch {
+	b.Attributes |= 1 << 4
+	return b
+}
+
 // Compressed returns b with its records compressed.
 func (b Batch) Compressed(c Codec) Batch {
 	b.Attributes |= c.ID

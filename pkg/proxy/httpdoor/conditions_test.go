@@ -29,6 +29,7 @@ var validWrites = map[string]struct{ query, body string }{
 	"POST /queues/{name}/redrive":  {query: "?offsets=0"},
 	"POST /queues/{name}/rewind":   {query: "?to=1"},
 	"POST /v1/groups/{name}/reset": {query: "?to=latest"},
+	"POST /v1/transactions/abort":  {query: "?transactional_id=idle"},
 	"POST /v1/batches":             {body: `{"parts":[{"topic":"{topic}","records":[{"value":"v"}]}]}`},
 	"POST /":                       {body: `{"record":{"value":"dg=="}}`},
 	"POST /log.v1.Topics/Produce":  {body: `{"topic":"{topic}","record":{"value":"dg=="}}`},
@@ -80,9 +81,12 @@ func testEveryWriteEvaluatesConditions(w fixture) {
 		require.Equal(w, before, state(), route)
 
 		got := send(append(trueHeaders, fmt.Sprintf("Content-Range: bytes 0-%d/%d", len(body)-1, len(body)))...)
-		if route == "PUT /v1/topics/{topic}" {
+		switch route {
+		case "PUT /v1/topics/{topic}":
 			got.expect(409, "TOPIC_EXISTS")
-		} else {
+		case "POST /v1/transactions/abort": // only a Kafka client can open one
+			require.Contains(w, got.body, "no such open transaction")
+		default:
 			require.Less(w, got.status, 300, "%s: %s", route, got.body)
 		}
 	}

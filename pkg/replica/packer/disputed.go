@@ -49,11 +49,24 @@ func (l *leader) isAwaitedPassDisputed() bool {
 	return false
 }
 
+// isAwaitedPassBehindOpen reports whether the purge has to wait for a transaction, since no pass covers an open record.
+func (l *leader) isAwaitedPassBehindOpen() bool {
+	for id := range l.purge.passes {
+		if t, err := l.Catalog.FindID(id); err == nil && t.ReadEnd() < t.Keys.Due {
+			return true
+		}
+	}
+	return false
+}
+
 // whyPacksAreUnpurged tells the caller of an erasure what the leader's tasks wait for.
 func (p *Packer) whyPacksAreUnpurged() string {
 	if p.awaitsVoters.Load() {
 		// The caller may lack the permission to learn the topic's name.
 		return "waits until the voters agree on a topic's compaction; give all nodes the same topic blocks"
+	}
+	if p.awaitsTransaction.Load() {
+		return "waits for the end of a Kafka transaction in a topic that it must compact; logd transaction list shows it"
 	}
 	return "waits for the rewritten packs"
 }

@@ -78,6 +78,7 @@ func (l *leader) step(ctx context.Context) (again bool) {
 	if !c.IsLeader {
 		l.lastFailure.Store(nil)
 		l.awaitsVoters.Store(false)
+		l.awaitsTransaction.Store(false)
 		l.shortage.Store(nil)
 		l.throttle.progress.Store(nil)
 		l.Metrics.unindexed.Set(0)

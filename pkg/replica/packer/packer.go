@@ -121,6 +121,8 @@ type Packer struct {
 	awaitsVoters atomic.Bool                              // the purge needs a pass that topic blocks dispute
 	plannedLags  atomic.Pointer[map[uint64]time.Duration] // by topic, for the current pass
 	lastFailure  atomic.Pointer[string]                   // nil: the last task succeeded
+
+	awaitsTransaction atomic.Bool // the purge needs a pass beyond an open record
 }
 
 // New returns a packer that has yet to run.

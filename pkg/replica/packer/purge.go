@@ -78,7 +78,9 @@ func (l *leader) advancePurge(v *catalog.View) (purged uint64) {
 	maps.DeleteFunc(r.passes, l.isPassOver)
 	isDisputed := l.isAwaitedPassDisputed()
 	l.awaitsVoters.Store(isDisputed)
-	if isDisputed {
+	isBehindOpen := l.isAwaitedPassBehindOpen()
+	l.awaitsTransaction.Store(isBehindOpen)
+	if isDisputed || isBehindOpen {
 		r.began = time.Now() // that wait takes no time from merges, so the next erasure need not pause for it
 	}
 	isDone := v.LogFloor() >= r.end && len(r.passes) == 0

@@ -149,10 +149,7 @@ func (a *appTest) startConnect() *connectCluster {
 	c := &connectCluster{test: a, workers: map[string]*harness.Process{}}
 	for i, broker := range a.sidecars {
 		address := net.JoinHostPort(a.Host(111+i), connectPort)
-		settings := fillIn(a.t, "apps/debezium/worker.properties", map[string]string{
-			"BROKER": broker, "ADDRESS": address, "TOPIC": topic(a.t), "PLUGINS": tools + "debezium",
-		})
-		c.workers[address] = a.launchJava("connect", "org.apache.kafka.connect.cli.ConnectDistributed", writeFile(a.t, settings))
+		c.workers[address] = a.launchWorker(broker, address, "")
 	}
 	for address := range c.workers {
 		a.await("the worker is healthy", func() error {
@@ -161,6 +158,14 @@ func (a *appTest) startConnect() *connectCluster {
 		})
 	}
 	return c
+}
+
+// launchWorker starts a worker, whose REST API has the address. more has further lines for its settings.
+func (a *appTest) launchWorker(broker, address, more string) *harness.Process {
+	settings := fillIn(a.t, "apps/debezium/worker.properties", map[string]string{
+		"BROKER": broker, "ADDRESS": address, "TOPIC": topic(a.t), "PLUGINS": tools + "debezium",
+	})
+	return a.launchJava("connect", "org.apache.kafka.connect.cli.ConnectDistributed", writeFile(a.t, settings+more))
 }
 
 func (c *connectCluster) curl(args ...string) ([]byte, error) {

@@ -13,7 +13,7 @@ func checkFlink(a *appTest) {
 	out := a.create("-out")
 	feed := a.feeder(func(i int) *kgo.Record { return kgo.StringRecord(fmt.Sprint("event ", i)) })
 	for i, from := range []string{"earliest", "committed"} {
-		job := a.launchJava("flink", "UpperCase", a.sidecars[i], topic(a.t), from)
+		job := a.launchJava("flink", "UpperCase", a.sidecars[i], topic(a.t), from, "AT_LEAST_ONCE")
 		a.feedThroughFailover(out, feed)
 		a.awaitCommits()
 		a.stop(job, syscall.SIGKILL)

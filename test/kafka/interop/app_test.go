@@ -25,8 +25,8 @@ import (
 // appPartitions is the number of partitions in the applications' topics.
 const appPartitions = 3
 
-// KF1, KF3, KF7: the applications promise only at-least-once results. A failover must still repeat nothing, since the
-// proxy hides it.
+// KF1, KF3, KF7: without transactions, the applications promise only at-least-once results. A failover must still repeat
+// nothing, since the proxy hides it.
 func TestApplications(t *testing.T) {
 	if testing.Short() {
 		t.Skip("make test-kafka runs the applications")
@@ -40,6 +40,10 @@ func TestApplications(t *testing.T) {
 		{"spring", checkSpring},
 		{"flink", checkFlink},
 		{"debezium", checkDebezium},
+		{"once-streams", checkStreamsExactlyOnce},
+		{"once-spring", checkSpringExactlyOnce},
+		{"once-flink", checkFlinkExactlyOnce},
+		{"once-connect", checkConnectExactlyOnce},
 	} {
 		t.Run(app.name, func(t *testing.T) { app.check(&appTest{world: start(t), t: t}) })
 	}
@@ -113,9 +117,20 @@ func (a *appTest) awaitCount(what string, want int, count func() int) {
 // feedThroughFailover calls feed with the numbers of new inputs, before, during and after a leader's kill.
 func (a *appTest) feedThroughFailover(out *appTopic, feed func(input int) error) {
 	a.t.Helper()
+	a.feedThrough(out, feed, a.killLeader)
+}
+
+func (a *appTest) killLeader() {
+	require.NoError(a.t, a.leader(a.t).Kill())
+	a.leader(a.t)
+}
+
+// feedThrough calls feed with the numbers of new inputs, and causes each fault once further results have arrived.
+func (a *appTest) feedThrough(out *appTopic, feed func(input int) error, faults ...func()) {
+	a.t.Helper()
 	const (
 		pause   = 5 * time.Millisecond
-		results = 300 // on each side of the kill
+		results = 300 // on each side of a fault
 	)
 	// A single input shows when the application is ready. A slow start thus builds no backlog.
 	before := out.count()
@@ -137,9 +152,10 @@ func (a *appTest) feedThroughFailover(out *appTopic, feed func(input int) error)
 		<-ended
 	}()
 	out.await(before + results)
-	require.NoError(a.t, a.leader(a.t).Kill())
-	a.leader(a.t)
-	out.await(out.count() + results)
+	for _, fault := range faults {
+		fault()
+		out.await(out.count() + results)
+	}
 	a.up(a.t)
 }
 

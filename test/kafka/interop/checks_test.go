@@ -2,7 +2,6 @@ package interop_test
 
 import (
 	"fmt"
-	"os/exec"
 	"strings"
 	"testing"
 
@@ -24,7 +23,8 @@ func TestClients(t *testing.T) {
 			{"search", w.checkSearchByTime, true},
 			{"group", func(t *testing.T, c client) { w.checkGroupResumes(t, c) }, true},
 			{"sasl", w.checkSASLOverTLS, true},
-			{"transaction", w.checkTransactionIsRefused, !c.hasNoTransactions},
+			{"transactions", w.checkTransactions, !c.hasNoTransactions},
+			{"late", w.checkLateRequests, !c.hasNoTransactions},
 			{"certificate", w.checkClientCertificate, c.isJava() && !testing.Short()},
 			{"large", w.checkLargeBatchIsSplit, c.isJava() && !testing.Short()},
 			{"cooperative", w.checkCooperativeGroup, c.isJava() && !testing.Short()},
@@ -113,17 +113,6 @@ func (w *world) checkGateway(t *testing.T, c client, options ...string) {
 	sent := numbered(0, 10, 10)
 	c.produce(t, w.gateway, sent, options...)
 	c.requireReads(t, w.gateway, w.requireStored(t, c, sent), options...)
-}
-
-// checkTransactionIsRefused requires that c gives up because of the refusal, and not after a timeout.
-func (w *world) checkTransactionIsRefused(t *testing.T, c client) {
-	producer := c.start(t, "transact", w.sidecars[1])
-	var exit *exec.ExitError
-	require.ErrorAs(t, producer.wait(), &exit)
-	require.Equal(t, 1, exit.ExitCode())
-	require.Regexp(t, `(?i)transactional.?id.?authorization|logd has no Kafka transactions`, producer.log.String())
-	require.NotRegexp(t, `(?i)timed.out|timeout(exception|error)`, producer.log.String())
-	require.Contains(t, testutil.ReadFile(t, w.Proxy[1].Log), "logd has no Kafka transactions")
 }
 
 // checkLargeBatchIsSplit sends a batch that expands to 20 MB. Java limits a batch by its estimated compressed size, and

@@ -14,13 +14,14 @@ type client struct {
 	command []string
 	isQuick bool // -short runs it
 
-	codecs             []string               // nil: all
-	cannotSend         func(line.Record) bool // nil: it sends every record
-	readsEmptyAsNull   bool
-	hasNoTimestamps    bool // its producer always sends the present time
-	hasNoTopicCreation bool // by default, it does not ask for it
-	hasNoTransactions  bool
-	hasNoAcks          bool // and it sends over any connection of a pool, so a held batch can be overtaken
+	codecs                []string               // nil: all
+	cannotSend            func(line.Record) bool // nil: it sends every record
+	readsEmptyAsNull      bool
+	hasNoTimestamps       bool // its producer always sends the present time
+	hasNoTopicCreation    bool // by default, it does not ask for it
+	hasNoTransactions     bool
+	hasOnlyMembersOffsets bool // its transactions commit only what a member has read. Its own suite tests that
+	hasNoAcks             bool // and it sends over any connection of a pool, so a held batch can be overtaken
 }
 
 // allCodecs is indexed by Kafka's number of the codec.
@@ -33,9 +34,9 @@ var allClients = []client{
 	{name: "java-4", command: java("java-4"), isQuick: true},
 	{name: "confluent-kafka", command: python("python", "confluent.py"), isQuick: true},
 	{name: "java-3", command: java("java-3")},
-	{name: "kcat", command: golang("kcat"), isQuick: true, cannotSend: mixesNullAndEmpty, hasNoTimestamps: true},
+	{name: "kcat", command: golang("kcat"), isQuick: true, cannotSend: mixesNullAndEmpty, hasNoTimestamps: true, hasNoTransactions: true},
 	{name: "kafka-python-3", command: python("python", "kafka_python.py"), isQuick: true, cannotSend: isRefusedByKafkaPython},
-	{name: "franz-go", command: golang("franz-go"), hasNoTopicCreation: true},
+	{name: "franz-go", command: golang("franz-go"), hasNoTopicCreation: true, hasOnlyMembersOffsets: true},
 	{name: "kafka-python-2", command: python("python-old", "kafka_python.py"), cannotSend: isRefusedByKafkaPython, hasNoTransactions: true},
 	{name: "kafkajs", command: []string{"node", tools + "node/driver.mjs"}, isQuick: true, codecs: []string{"none", "gzip"}, cannotSend: hasNullHeader},
 	{name: "sarama", command: golang("sarama"), isQuick: true},

@@ -29,6 +29,7 @@ type driver struct {
 	output testutil.Log
 	log    testutil.Log
 	ended  chan struct{}
+	cancel context.CancelFunc
 	err    error // valid once ended is closed
 }
 
@@ -42,7 +43,7 @@ func (c client) start(t *testing.T, command, broker string, options ...string) *
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	args := slices.Concat(c.command[1:], []string{command, "broker=" + broker, "topic=" + topic(t)}, options)
-	d := &driver{t: t, name: fmt.Sprint(c.name, " ", command, " ", options), ended: make(chan struct{})}
+	d := &driver{t: t, name: fmt.Sprint(c.name, " ", command, " ", options), ended: make(chan struct{}), cancel: cancel}
 	cmd := exec.CommandContext(ctx, c.command[0], args...)
 	cmd.Stdout = &d.output
 	cmd.Stderr = &d.log
@@ -88,6 +89,12 @@ func (d *driver) wait() error {
 	d.input.Close()
 	<-d.ended
 	return d.err
+}
+
+// kill ends the program without letting it finish its work.
+func (d *driver) kill() {
+	d.cancel()
+	<-d.ended
 }
 
 // finish requires success, and returns the output.

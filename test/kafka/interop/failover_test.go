@@ -20,6 +20,9 @@ func TestFailover(t *testing.T) {
 	for _, c := range tested {
 		t.Run(c.name+"/produce", func(t *testing.T) { w.checkProducerSurvives(t, c) })
 		t.Run(c.name+"/consume", func(t *testing.T) { w.checkConsumerSurvives(t, c) })
+		if !c.hasNoTransactions {
+			t.Run(c.name+"/transact", func(t *testing.T) { w.checkTransactionSurvives(t, c) })
+		}
 	}
 }
 

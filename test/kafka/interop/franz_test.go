@@ -20,7 +20,7 @@ const kafkaGuide = "../../../docs/guides/kafka.md"
 // franzGap is why one of franz-go's tests passes on Apache Kafka, but not on logd.
 type franzGap struct {
 	feature string // as the guide names it
-	result  string // FAIL or SKIP; empty if the test never ends
+	result  string // FAIL or SKIP
 	symptom string // in the test's output
 }
 
@@ -30,7 +30,6 @@ var (
 )
 
 var franzGaps = map[string]franzGap{
-	"TestTxnEtl":                         {"transactions", "", "TRANSACTIONAL_ID_AUTHORIZATION_FAILED"},
 	"TestPooling":                        {"compressed fetches", "FAIL", "did not put decompress"},
 	"TestConsumeMaxDecompressBatchBytes": {"size before compression", "FAIL", "_TOO_LARGE"},
 	"TestConsumeRegex":                   lacksOffsetsTopic,
@@ -67,16 +66,12 @@ func TestFranzGoSuite(t *testing.T) {
 			}
 			onLogd := startFranzTest(t, name, "logd", w.sidecars[0])
 			gap, hasGap := franzGaps[name]
-			hasSymptom := func() bool { return strings.Contains(testutil.ReadFile(t, onLogd.Log), gap.symptom) }
-			switch {
-			case !hasGap:
+			if !hasGap {
 				require.Equal(t, want, franzResults(t, onLogd))
-			case gap.result == "":
-				until(t, "the test prints "+gap.symptom, hasSymptom)
-			default:
-				require.Contains(t, franzResults(t, onLogd), gap.result+": "+name)
-				require.True(t, hasSymptom(), "the output lacks %q", gap.symptom)
+				return
 			}
+			require.Contains(t, franzResults(t, onLogd), gap.result+": "+name)
+			require.True(t, strings.Contains(testutil.ReadFile(t, onLogd.Log), gap.symptom), "the output lacks %q", gap.symptom)
 		})
 	}
 }

@@ -1,7 +1,9 @@
 package interop_test
 
 import (
+	"bytes"
 	"encoding/binary"
+	"errors"
 	"io"
 	"net"
 	"sync"
@@ -15,10 +17,11 @@ import (
 )
 
 // tap relays connections to a broker, and notes the codecs of the batches. A client that dislikes the broker's
-// versions silently stops compressing, which the stored records do not show.
+// versions silently stops compressing, which the stored records do not show. It can also delay a request.
 type tap struct {
 	address string
 	seen    sync.Map // the keys are codecUse
+	plans   sync.Map // the keys are *withholding
 }
 
 type codecUse struct{ topic, codec string }
@@ -49,6 +52,49 @@ func (p *tap) hasSeen(topic, codec string) bool {
 	return ok
 }
 
+// withholding is the plan to delay one request.
+type withholding struct {
+	key   kmsg.Key
+	id    []byte
+	taken chan heldRequest
+}
+
+// heldRequest has yet to be sent on a connection to the broker, whose client has lost it.
+type heldRequest struct {
+	frame    []byte
+	upstream net.Conn
+	answered chan struct{}
+}
+
+// withhold keeps the next request of a kind that names a transactional id, and closes its client's connection. release delivers
+// it, and waits for the response.
+func (p *tap) withhold(key kmsg.Key, id string) (release func() error) {
+	plan := &withholding{key, []byte(id), make(chan heldRequest, 1)}
+	p.plans.Store(plan, true)
+	return func() error {
+		if len(plan.taken) == 0 {
+			return errors.New("the client has sent no such request")
+		}
+		held := <-plan.taken
+		defer held.upstream.Close()
+		_, err := held.upstream.Write(held.frame)
+		<-held.answered
+		return err
+	}
+}
+
+// takePlan returns the plan that withholds a request, or nil.
+func (p *tap) takePlan(request []byte) *withholding {
+	for key := range p.plans.Range {
+		plan := key.(*withholding)
+		if int16(binary.BigEndian.Uint16(request)) == plan.key.Int16() && bytes.Contains(request, plan.id) {
+			p.plans.Delete(plan)
+			return plan
+		}
+	}
+	return nil
+}
+
 // relay runs until either side closes its connection.
 func (p *tap) relay(conn net.Conn, broker string) error {
 	defer conn.Close()
@@ -56,27 +102,40 @@ func (p *tap) relay(conn net.Conn, broker string) error {
 	if err != nil {
 		return err
 	}
-	var responses sync.WaitGroup
-	defer responses.Wait()
-	defer upstream.Close()
-	responses.Go(func() {
-		_, _ = io.Copy(conn, upstream)
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		_, _ = io.Copy(conn, upstream) // after a withheld request, it ends with the response, which it cannot pass on
 		conn.Close()
-	})
-	requests := io.TeeReader(conn, upstream)
+	}()
 	for {
-		var size uint32
-		if err := binary.Read(requests, binary.BigEndian, &size); err != nil {
+		frame, err := readFrame(conn)
+		if err != nil {
+			upstream.Close()
+			<-ended
 			return nil
 		}
-		frame := make([]byte, size)
-		if _, err := io.ReadFull(requests, frame); err != nil {
+		if plan := p.takePlan(frame[4:]); plan != nil {
+			plan.taken <- heldRequest{frame, upstream, ended}
 			return nil
 		}
-		if err := p.note(frame); err != nil {
+		_, _ = upstream.Write(frame) // after an error, the goroutine closes conn
+		if err := p.note(frame[4:]); err != nil {
+			upstream.Close()
 			return err
 		}
 	}
+}
+
+// readFrame returns a request with its size.
+func readFrame(conn net.Conn) ([]byte, error) {
+	frame := make([]byte, 4)
+	if _, err := io.ReadFull(conn, frame); err != nil {
+		return nil, err
+	}
+	frame = append(frame, make([]byte, binary.BigEndian.Uint32(frame))...)
+	_, err := io.ReadFull(conn, frame[4:])
+	return frame, err
 }
 
 func (p *tap) note(frame []byte) error {

@@ -22,8 +22,8 @@ const referencePage = "../../../../docs/reference/grpc.md"
 // referenceHead is the beginning of the page. Each ~ stands for a backquote, which a raw string cannot contain.
 const referenceHead = `# gRPC API
 
-The package ~log.v1~ has four services: [Topics](#topics) for topics, cursors and queues, [Jobs](#jobs) to schedule and manage jobs,
-[Keys](#keys) to read and write by key, and [Log](#log) for a single topic.
+The package ~log.v1~ has these services: [Topics](#topics) for topics, cursors and queues, [Jobs](#jobs) to schedule and manage jobs,
+[Keys](#keys) to read and write by key, [Groups](#groups) and [Transactions](#transactions) for those of Kafka's clients, and [Log](#log) for a single topic.
 A proxy serves them on port 8410. A method's full name is like ~log.v1.Topics/Produce~.
 If the listener requires a token, send the metadata ~authorization: Bearer <token>~.
 
@@ -40,6 +40,7 @@ func TestReference(t *testing.T) {
 	r.file(logv1.File_log_v1_jobs_proto)
 	r.file(logv1.File_log_v1_keys_proto)
 	r.file(logv1.File_log_v1_groups_proto)
+	r.file(logv1.File_log_v1_transactions_proto)
 	r.file(logv1.File_log_v1_log_proto)
 	if *update {
 		require.NoError(t, os.WriteFile(referencePage, []byte(r.String()), 0o644))

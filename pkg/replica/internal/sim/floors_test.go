@@ -19,9 +19,9 @@ const (
 	ruleKept     = "unfinished jobs stay" // with keep_unfinished
 )
 
-// raiseFloor deletes the records below a position.
+// raiseFloor deletes the records below a position, up to the first open one.
 func (t *simTopic) raiseFloor(index uint64, to record.Position) {
-	for ; t.lowest < len(t.records) && t.records[t.lowest].position < to; t.lowest++ {
+	for ; t.lowest < len(t.records) && t.records[t.lowest].position < to && !t.records[t.lowest].isOpen; t.lowest++ {
 		t.records[t.lowest].hiddenBy, t.records[t.lowest].deletedBy = simEntry(index), simEntry(index)
 	}
 }

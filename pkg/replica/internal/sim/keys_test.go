@@ -214,6 +214,10 @@ func (r *simReader) checkSparse(b *record.Batch, clean, horizon record.Offset, r
 	}
 	for at := b.First; at < b.Next() && r.found == nil; at++ {
 		switch rec := &r.want.records[at]; {
+		case rec.isOpen, rec.abortedBy != 0 && !b.IsHole():
+			r.fail(ruleHidden, "offset %d is read, although it is %+v", at, rec.simFate)
+		case rec.abortedBy != 0:
+			r.counts.AbortedReads++
 		case b.IsHole() && rec.deletedBy != 0 && readsPins:
 		case b.IsHole() && !r.want.mayLack(at):
 			r.fail(ruleCompaction, "offset %d is in the hole [%d, %d) (a read of pins: %t), with %+v: %+v", at, b.First, b.Next(), readsPins, r.want.compaction, *rec)

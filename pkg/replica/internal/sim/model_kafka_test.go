@@ -39,7 +39,13 @@ func countOf(group []record.Part) (count uint32) {
 func (m *simModel) judgeKafka(group []record.Part, from int) (out []machine.PartOutcome) {
 	o := machine.PartOutcome{Verdict: machine.NotFound}
 	if t := m.topic(group[0].Topic); t != nil {
-		o = t.judgeSequence(group[0].Kafka, int32(countOf(group)))
+		o = machine.PartOutcome{}
+		if group[0].Kafka.Opened != 0 {
+			o = m.judgeTransactional(t.name, group[0].Kafka)
+		}
+		if o.Verdict == machine.Accepted {
+			o = t.judgeSequence(group[0].Kafka, int32(countOf(group)))
+		}
 		for i := 0; i < len(group) && o.Verdict == machine.Accepted; i++ {
 			o.Verdict = t.judgeNulls(texts(group[i].Records))
 		}

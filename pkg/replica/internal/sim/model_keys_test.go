@@ -95,6 +95,9 @@ func (t *simTopic) isObsolete(r *simRecord) bool {
 // mayLack reports whether the swaps so far permit a hole at an offset.
 func (t *simTopic) mayLack(offset record.Offset) bool {
 	r := &t.records[offset]
+	if r.abortedBy != 0 {
+		return true
+	}
 	if r.isTombstone {
 		return offset < t.compaction.Horizon || r.mayBeGone
 	}
@@ -192,8 +195,9 @@ func (m *simModel) forceCompaction(index uint64, e *manifest.Erase) bool {
 			return false
 		}
 	}
+	stable := t.stable()
 	for i := range t.records {
-		if r := &t.records[i]; t.isObsolete(r) {
+		if r := &t.records[i]; t.isObsolete(r) && r.successor < stable { // an open value may be aborted
 			r.compactedBy = cmp.Or(r.compactedBy, simEntry(index))
 		}
 	}

@@ -40,6 +40,9 @@ type simModel struct {
 
 	onJobChange   func(in simInput, by *record.Mark) // may be nil
 	refusedLeases int
+
+	transactors map[string]*simTransactor // by transactional id
+	outcomes    *simTopic                 // of transactions. They have positions, but are in no list of topics
 }
 
 type simProducer struct {
@@ -60,6 +63,8 @@ func newSimModel(maxProducers, maxNewestIDs int) *simModel {
 	m := &simModel{maxProducers: maxProducers, maxNewestIDs: maxNewestIDs, evictedProducers: map[[16]byte]uint64{}, forgottenIDs: map[[16]byte]uint64{}}
 	m.consumers, m.epochs = map[record.Consumer]*simConsumer{}, map[simEpoch]*simConsumer{}
 	m.tagged = map[string][]simLocation{}
+	m.transactors = map[string]*simTransactor{}
+	m.outcomes = &simTopic{id: record.OutcomesTopicID, name: "the outcomes", whole: new(simWhole)}
 	m.create(record.DefaultTopic, record.TopicConfig{}, 0)
 	return m
 }

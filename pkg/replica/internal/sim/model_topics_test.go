@@ -34,6 +34,7 @@ type simTopic struct {
 
 type simRecord struct {
 	simKeyRow
+	simFate
 	text     string
 	position record.Position
 	appended int64
@@ -122,7 +123,7 @@ func (m *simModel) control(index uint64, c entry.Control) {
 		m.create(c.Topic.Name, c.Topic.Config, c.Topic.Creator)
 	case t != nil && c.Topic.Op == entry.Update:
 		m.update(t, t.config.With(c.Topic.Config, c.Topic.Fields))
-	case t != nil && c.Topic.Op == entry.Trim && c.Topic.ID == t.id:
+	case t != nil && c.Topic.Op == entry.Trim && c.Topic.ID == t.id && c.Topic.Floor <= t.stablePosition():
 		t.raiseFloor(index, c.Topic.Floor)
 		t.unpin(index, func(offset record.Offset) bool { return offset < c.Topic.First })
 	case t != nil && c.Topic.Op == entry.Delete:
@@ -298,6 +299,9 @@ func (m *simModel) decideParts(index uint64, h *entry.Batch) (out []machine.Part
 			for _, piece := range piecesOf(&p) {
 				m.append(m.topic(piece.Topic), &piece, h.Timestamp)
 				m.appends = append(m.appends, simAppend{topic: m.topic(piece.Topic), records: piece.Records, first: &h.Parts[from]})
+			}
+			if k := h.Parts[from].Kafka; k != nil && k.Opened != 0 {
+				m.openRecords(k.ProducerID, p.Count)
 			}
 		}
 	}

@@ -234,7 +234,7 @@ func (o *oracle) checkPurged(n *simNode, purge uint64, decoder *zstd.Decoder) {
 	o.logEventLocked(n.id, "reports the purge up to entry", purge)
 	mayRemain := func(p simLocation) bool {
 		r := p.record() // a pass skips what a later trim has deleted; the next purge removes that
-		return !r.deletedBy.isBy(purge) && !r.erasedBy.isBy(purge) && (!r.compactedBy.isBy(purge) || r.hiddenBy != 0)
+		return !r.deletedBy.isBy(purge) && !r.erasedBy.isBy(purge) && !r.abortedBy.isBy(purge) && (!r.compactedBy.isBy(purge) || r.hiddenBy != 0)
 	}
 	for _, file := range filesBelow(disk, "data") {
 		if file == "data/ballast" {

@@ -176,6 +176,7 @@ func (o *oracle) checkApplied(n *simNode, l *raft.Log, m *machine.Machine, outco
 	if err := o.model.comparePartitions(m); err != nil && m.HasTopics() {
 		o.violateLocked("topics", "%s after entry %d: %v", id, l.Index, err)
 	}
+	o.checkOpenRecords(m)
 	o.checkFloors(m)
 	o.traceDeletions()
 	o.checkNoPlanRefused(n)
@@ -204,6 +205,11 @@ func (o *oracle) checkControl(n *simNode, c entry.Control, m *machine.Machine) {
 func (o *oracle) checkOutcomes(id string, l *raft.Log, outcomes []machine.Outcome, pub []commitlog.Applied) {
 	i := 0
 	err := entry.Batches(l.Data, func(h *entry.Batch) {
+		if h.Call != nil {
+			pub = o.checkCall(id, h.Call, outcomes[i].Call, pub)
+			i++
+			return
+		}
 		position := o.model.next
 		want := o.model.decide(l.Index, h)
 		o.traceBatch(id, h, position, want)

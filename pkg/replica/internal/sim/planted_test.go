@@ -14,18 +14,19 @@ func TestSearch(t *testing.T) {
 		t.Skip("make planted runs it")
 	}
 	for name, opt := range map[string]simOptions{
-		"faults":     {length: 30 * time.Second},
-		"long":       {length: 6 * time.Minute},
-		"consumers":  {length: 30 * time.Second, consumers: true},
-		"switch":     {length: time.Second, oldLogs: true},
-		"stalls":     {length: 30 * time.Second, consumers: true, stalls: true},
-		"failovers":  {length: 30 * time.Second, consumers: true, failovers: true},
-		"packs":      {length: 30 * time.Second, consumers: true, packs: true},
-		"keys":       {length: 30 * time.Second, consumers: true, packs: true, keys: true},
-		"bucket":     {length: 30 * time.Second, consumers: true, packs: true, bucket: true},
-		"partitions": {length: 30 * time.Second, packs: true, partitions: true},
-		"compressed": {length: 30 * time.Second, consumers: true, packs: true, keys: true, compression: true},
-		"rollbacks":  {length: time.Minute, rollbacks: true},
+		"faults":       {length: 30 * time.Second},
+		"long":         {length: 6 * time.Minute},
+		"consumers":    {length: 30 * time.Second, consumers: true},
+		"switch":       {length: time.Second, oldLogs: true},
+		"stalls":       {length: 30 * time.Second, consumers: true, stalls: true},
+		"failovers":    {length: 30 * time.Second, consumers: true, failovers: true},
+		"packs":        {length: 30 * time.Second, consumers: true, packs: true},
+		"keys":         {length: 30 * time.Second, consumers: true, packs: true, keys: true},
+		"bucket":       {length: 30 * time.Second, consumers: true, packs: true, bucket: true},
+		"partitions":   {length: 30 * time.Second, packs: true, partitions: true},
+		"compressed":   {length: 30 * time.Second, consumers: true, packs: true, keys: true, compression: true},
+		"transactions": {length: 30 * time.Second, packs: true, transactions: true},
+		"rollbacks":    {length: time.Minute, rollbacks: true},
 	} {
 		for opt.seed = 1; opt.seed <= 100; opt.seed++ {
 			t.Run(fmt.Sprint(name, "/", opt.seed), func(t *testing.T) {

@@ -235,6 +235,18 @@ func (r *simReader) checkBatch(t *simTopic, b *record.Batch) {
 	}
 }
 
+// checkScanned is checkBatch for a scan, which gets open records, and a hole for aborted ones; mu is held.
+func (r *simReader) checkScanned(t *simTopic, b *record.Batch) {
+	for _, rec := range t.records[min(int(b.First), len(t.records)):min(int(b.Next()), len(t.records))] {
+		if b.IsHole() && rec.abortedBy == 0 || !b.IsHole() && rec.abortedBy.isBy(r.since) {
+			r.fail(ruleHidden, "a scan gets a hole: %t, at position %d, which is %+v", b.IsHole(), rec.position, rec.simFate)
+		}
+	}
+	if !b.IsHole() {
+		r.checkBatch(t, b)
+	}
+}
+
 // scan reads the positions [from, to) of all topics, as backups and mirrors do. It calls between after each batch.
 func (r *simReader) scan(from, to record.Position, between func()) bool {
 	for s := r.c.Scan(nil, from, func(uint64) bool { return true }); from < to; between() {
@@ -255,7 +267,7 @@ func (r *simReader) scan(from, to record.Position, between func()) bool {
 			if b.PositionAfter() <= from {
 				r.fail(ruleReadable, "a scan goes from position %d back to %d", from, b.Position)
 			} else if topic != 0 {
-				r.checkBatch(r.model.topics[topic-1], &b)
+				r.checkScanned(r.model.topicByID(topic), &b)
 			}
 		})
 		from = b.PositionAfter()

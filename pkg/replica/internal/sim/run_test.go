@@ -33,6 +33,7 @@ func TestSimulation(t *testing.T) {
 			t.Parallel()
 			opt := simOptions{seed: seed, oldLogs: beginsOnOldLogs(seed), length: time.Minute, consumers: true, keys: seed == 1, maxAppendBytes: appendBytesOf(seed)}
 			opt.compression = seed%2 == 1
+			opt.transactions = seed >= 2
 			res := simulate(t, opt)
 			t.Logf("%v virtual; %s", res.virtual.Round(time.Second), res.counts)
 			res.require(t, seed)
@@ -138,7 +139,7 @@ func simulateInChild(t *testing.T, seed uint64) {
 	require.NoError(t, out.Encode(simLine{Seed: seed, Trace: trace.Name()}))
 	// Every third seed is about nodes that come back on older disks, every twelfth about stalled leaders, half as
 	// many about slow ones, and some of the others about busy queues. Two in eleven are about packs instead, one of them with a bucket.
-	// About half have keys, and about half have partitions. About a third have compression.
+	// About half have keys, and about half have partitions. About a third have compression, and as many transactions.
 	opt := simOptions{seed: seed, trace: trace, length: simLength, packs: seed%11 >= 9, consumers: true, maxAppendBytes: appendBytesOf(seed)}
 	if !opt.packs {
 		opt.rollbacks, opt.stalls, opt.failovers = seed%3 == 0, seed%12 == 5, seed%7 == 1
@@ -147,6 +148,7 @@ func simulateInChild(t *testing.T, seed uint64) {
 	opt.keys = seed%13%2 == 1
 	opt.partitions = seed%19%2 == 1
 	opt.compression = seed%23%2 == 1 && !opt.rollbacks && !opt.stalls && !opt.slowNodes
+	opt.transactions = seed%29%2 == 1 && !opt.rollbacks && !opt.stalls && !opt.slowNodes
 	opt.oldLogs = beginsOnOldLogs(seed)
 	opt.bucket = seed%11 == 10
 	res := simulate(t, opt)

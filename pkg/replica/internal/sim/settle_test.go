@@ -46,6 +46,7 @@ func (w *world) settle() {
 			return
 		}
 	}
+	w.awaitOnMembers(w.transactionProblem)
 	w.checkAllRecords()
 	w.awaitOnMembers(func(n *simNode) string {
 		n.scrub()

@@ -37,6 +37,8 @@ type counts struct {
 	KafkaDuplicates, KafkaGaps, KafkaFenced, KafkaTombstones      int
 
 	Compressed, CompressedPieces, CompressedKafka, EndedCompressions int
+
+	Commits, Aborts, TimedOut, OldTickets, LateCalls, AbortedReads int
 }
 
 type event struct {

@@ -45,7 +45,8 @@ type simOptions struct {
 	partitions bool // further clients use topics with several partitions, some of them as Kafka's producers
 	oldLogs    bool // the nodes begin on logs of format 1, and crash around the switch
 
-	compression bool // topics switch compression on and off, and some parts are large enough for it
+	compression  bool // topics switch compression on and off, and some parts are large enough for it
+	transactions bool // further clients are transactional producers
 
 	maxAppendBytes int // lowers raftnet.Options.MaxBytes, whose default these small records never reach
 }
@@ -54,7 +55,7 @@ type simOptions struct {
 func (o simOptions) hasRetainSize() bool { return o.packs && o.seed%4 == 3 }
 
 // hasKeys reports whether any topic gets keys.
-func (o simOptions) hasKeys() bool { return o.keys || o.partitions }
+func (o simOptions) hasKeys() bool { return o.keys || o.partitions || o.transactions }
 
 // world is one simulated cluster. Everything in it runs in one bubble of
 // testing/synctest.
@@ -168,6 +169,9 @@ func (w *world) add(id string) *simHost {
 	if w.opt.partitions { // a few less than the clients ask for, so that some growths are refused
 		h.limits.Max += 2*simMaxPartitions - 1
 		h.limits.Cursors += 2*simMaxPartitions - 1
+	}
+	if w.opt.transactions {
+		h.limits.Max += uint32(len(simLedgers))
 	}
 	if w.opt.configureHost != nil {
 		w.opt.configureHost(h)
@@ -419,6 +423,9 @@ func simulate(t *testing.T, opt simOptions) (res simResult) {
 		if opt.compression {
 			w.spawn(w.switchCompression)
 		}
+		if opt.transactions {
+			w.startTransactionClients()
+		}
 		switch {
 		case opt.script != nil:
 			opt.script(w)
@@ -440,6 +447,9 @@ func simulate(t *testing.T, opt simOptions) (res simResult) {
 		}
 		if opt.compression {
 			w.awaitCompressionEvents()
+		}
+		if opt.transactions {
+			w.awaitTransactionEvents()
 		}
 		close(w.stop)
 		w.wg.Wait()

@@ -18,7 +18,6 @@ import (
 	"github.com/logd-io/logd/pkg/authz"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
-	"github.com/logd-io/logd/pkg/replica/batcher"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/machine"
@@ -55,7 +54,7 @@ type producerCall struct {
 func (svc *Service) Transact(ctx context.Context, req *nodev1.TransactRequest) (*nodev1.TransactResponse, error) {
 	c := &producerCall{Service: svc, by: call.CallerOf(ctx)}
 	c.entry = entry.TransactionCall{ID: string(req.GetTransactionalId()), Ticket: req.GetTicket()}
-	c.entry.Owner = (&batcher.Batch{Principal: c.by.Principal}).HashPrincipal()
+	c.entry.Owner = (&replica.Batch{Principal: c.by.Principal}).HashPrincipal()
 	if id, epoch := req.GetProducerId(), req.GetEpoch(); id >= 0 {
 		// A client may name the id 0 or a negative epoch. Neither must pass for the absence of a producer, nor match a real one.
 		c.entry.Producer = entry.Producer{ID: id, Epoch: uint16(epoch)}
@@ -166,8 +165,10 @@ func enrolmentRefusal(row string, v machine.Verdict) error {
 	case machine.NotFound:
 		topic, partition, _ := record.SplitPartition(row)
 		return kafkaerr.New(kerr.UnknownTopicOrPartition, "topic %q does not exist, or has no partition %d", topic, partition)
+	case machine.Mirrored, machine.Sealed:
+		return kafkaerr.New(kerr.PolicyViolation, "topic %q is a mirror's copy, or is sealed for a promotion; write to the other cluster", row)
 	}
-	return kafkaerr.New(kerr.PolicyViolation, "%v", batcher.Refusal(row, v))
+	return kafkaerr.New(kerr.PolicyViolation, "%v", &replica.TopicError{Topic: row, Verdict: v})
 }
 
 func (c *producerCall) addOffsets(ctx context.Context, req *nodev1.CommitOffsetsRequest) error {

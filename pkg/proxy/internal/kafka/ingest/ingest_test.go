@@ -160,7 +160,6 @@ func TestRefusals(t *testing.T) {
 		{(&kmsg.MessageV1{Magic: 1}).AppendTo(nil), kerr.UnsupportedForMessageFormat, "format 1"},
 		{with(func(b *batch) { b.Magic = 3 }), kerr.CorruptMessage, "format 3"},
 		{with(func(b *batch) { b.Attributes = controlBit }), kerr.InvalidRecord, "control"},
-		{with(func(b *batch) { b.Attributes = transactionalBit }), kerr.TransactionalIDAuthorizationFailed, "transactions"},
 		{with(func(b *batch) { b.Attributes = 5 }), kerr.UnsupportedCompressionType, "codec 5"},
 		{with(func(b *batch) { b.Attributes = 3 }), kerr.InvalidRecord, "no LZ4 frame"},
 		{with(func(b *batch) { b.LastOffsetDelta = 2 }), kerr.InvalidRecord, "last offset delta is 2"},

@@ -1,3 +1,4 @@
+import java.util.List;
 import java.util.Locale;
 import java.util.Map;
 import org.apache.flink.api.common.eventtime.WatermarkStrategy;
@@ -10,7 +11,10 @@ import org.apache.flink.connector.kafka.source.KafkaSource;
 import org.apache.flink.connector.kafka.source.enumerator.initializer.OffsetsInitializer;
 import org.apache.flink.streaming.api.environment.StreamExecutionEnvironment;
 
-/** {@code UpperCase BROKER TOPIC earliest|committed} copies the values of TOPIC to TOPIC-out in upper case. */
+/**
+ * {@code UpperCase BROKER TOPIC earliest|committed GUARANTEE [SETTING=VALUE...]} copies the values of TOPIC to TOPIC-out in
+ * upper case.
+ */
 final class UpperCase {
     private UpperCase() {}
 
@@ -27,18 +31,24 @@ final class UpperCase {
                 .build();
         var sink = KafkaSink.<String>builder()
                 .setBootstrapServers(broker)
-                .setDeliveryGuarantee(DeliveryGuarantee.AT_LEAST_ONCE)
+                .setDeliveryGuarantee(DeliveryGuarantee.valueOf(args[3]))
+                .setTransactionalIdPrefix(topic)
                 .setRecordSerializer(KafkaRecordSerializationSchema.<String>builder()
                         .setTopic(topic + "-out")
                         .setValueSerializationSchema(new SimpleStringSchema())
                         .build())
                 .build();
-        var environment = StreamExecutionEnvironment.createLocalEnvironment(2, Configuration.fromMap(Map.of(
+        var settings = Configuration.fromMap(Map.of(
                 "execution.checkpointing.interval", "500 ms",
                 "restart-strategy.type", "none", // a restart would hide an error
                 "rest.bind-address", "127.0.0.1",
                 "jobmanager.bind-host", "127.0.0.1",
-                "taskmanager.bind-host", "127.0.0.1")));
+                "taskmanager.bind-host", "127.0.0.1"));
+        for (var setting : List.of(args).subList(4, args.length)) {
+            var pair = setting.split("=", 2);
+            settings.setString(pair[0], pair[1]);
+        }
+        var environment = StreamExecutionEnvironment.createLocalEnvironment(2, settings);
         environment.fromSource(source, WatermarkStrategy.noWatermarks(), topic)
                 .map(value -> value.toUpperCase(Locale.ROOT))
                 .sinkTo(sink);

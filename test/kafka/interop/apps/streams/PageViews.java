@@ -11,8 +11,8 @@ import org.apache.kafka.streams.kstream.Materialized;
 import org.apache.kafka.streams.kstream.TimeWindows;
 
 /**
- * {@code PageViews BROKER TOPIC STATE_FOLDER} counts each value of TOPIC in windows of a minute. It writes every new count
- * to TOPIC-out, with the key VALUE@WINDOW_START.
+ * {@code PageViews BROKER TOPIC STATE_FOLDER GUARANTEE} counts each value of TOPIC in windows of a minute. It writes every
+ * new count to TOPIC-out, with the key VALUE@WINDOW_START.
  */
 final class PageViews {
     private PageViews() {}
@@ -23,6 +23,8 @@ final class PageViews {
                 "bootstrap.servers", args[0],
                 "application.id", topic,
                 "state.dir", args[2],
+                "processing.guarantee", args[3],
+                "session.timeout.ms", 10_000, // the successor of a killed instance waits that long
                 "default.key.serde", Serdes.StringSerde.class,
                 "default.value.serde", Serdes.StringSerde.class,
                 "commit.interval.ms", 500,

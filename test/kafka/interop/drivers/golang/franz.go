@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -99,11 +100,18 @@ func (c franzClient) search(ctx context.Context, millis int64) (int64, error) {
 	return found.Offset, kerr.ErrorForCode(found.ErrorCode)
 }
 
-func (c franzClient) transact(context.Context) error {
+func (c franzClient) transact(ctx context.Context) error {
 	producer, err := c.open(kgo.TransactionalID(c.topic))
 	if err != nil {
 		return err
 	}
 	defer producer.Close()
-	return producer.BeginTransaction()
+	return transactor{
+		begin: producer.BeginTransaction,
+		send: func(value []byte) error {
+			return producer.ProduceSync(ctx, &kgo.Record{Topic: c.topic, Value: value}).FirstErr()
+		},
+		offset: func(int64) error { return errors.New("franz-go sends only the offsets that a group's member has read") },
+		end:    func(isCommit bool) error { return producer.EndTransaction(ctx, kgo.TransactionEndTry(isCommit)) },
+	}.run()
 }

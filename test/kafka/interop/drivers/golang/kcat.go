@@ -163,6 +163,6 @@ func (c kcatClient) search(ctx context.Context, millis int64) (offset int64, err
 	return offset, err
 }
 
-func (c kcatClient) transact(ctx context.Context) error {
-	return c.command(ctx, "-P", "-t", c.topic, "-X", "transactional.id="+c.topic).Run()
+func (kcatClient) transact(context.Context) error {
+	return errors.New("kcat commits only at the end of its input")
 }

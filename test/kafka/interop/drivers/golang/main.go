@@ -136,3 +136,40 @@ func eachBatch(send func([]line.Record) error) error {
 	}
 	return input.Err()
 }
+
+// transactor is a transactional producer.
+type transactor struct {
+	begin  func() error
+	send   func(value []byte) error
+	offset func(offset int64) error
+	end    func(isCommit bool) error
+}
+
+// run carries out the steps of the standard input, and confirms each.
+func (x transactor) run() error {
+	input := bufio.NewScanner(os.Stdin)
+	for input.Scan() {
+		if err := x.step(input.Text()); err != nil {
+			return err
+		}
+		fmt.Println("ok")
+	}
+	return input.Err()
+}
+
+func (x transactor) step(text string) error {
+	step, argument, _ := strings.Cut(text, " ")
+	switch step {
+	case "begin":
+		return x.begin()
+	case "send":
+		return x.send([]byte(argument))
+	case "offset":
+		offset, err := strconv.ParseInt(argument, 10, 64)
+		if err != nil {
+			return err
+		}
+		return x.offset(offset)
+	}
+	return x.end(step == "commit")
+}

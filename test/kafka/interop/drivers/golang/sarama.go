@@ -112,5 +112,20 @@ func (c saramaClient) transact(context.Context) error {
 		return err
 	}
 	defer producer.Close()
-	return producer.BeginTxn()
+	return transactor{
+		begin: producer.BeginTxn,
+		send: func(value []byte) error {
+			_, _, err := producer.SendMessage(&sarama.ProducerMessage{Topic: c.topic, Value: sarama.ByteEncoder(value)})
+			return err
+		},
+		offset: func(offset int64) error {
+			return producer.AddOffsetsToTxn(map[string][]*sarama.PartitionOffsetMetadata{c.topic: {{Offset: offset}}}, c.topic)
+		},
+		end: func(isCommit bool) error {
+			if isCommit {
+				return producer.CommitTxn()
+			}
+			return producer.AbortTxn()
+		},
+	}.run()
 }

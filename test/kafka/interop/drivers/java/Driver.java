@@ -12,6 +12,7 @@ import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Future;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
+import org.apache.kafka.clients.consumer.OffsetAndMetadata;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.clients.producer.RecordMetadata;
@@ -116,9 +117,22 @@ public final class Driver {
         }
     }
 
-    private void transact() {
-        try (var producer = newProducer(Map.of("transactional.id", topic))) {
+    private void transact() throws IOException, ExecutionException, InterruptedException {
+        var input = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
+        try (var producer = newProducer(Map.of("transactional.id", topic)); var consumer = newConsumer(Map.of("group.id", topic))) {
             producer.initTransactions();
+            for (String line = input.readLine(); line != null; line = input.readLine()) {
+                String[] step = line.split(" ");
+                switch (step[0]) {
+                    case "begin" -> producer.beginTransaction();
+                    case "send" -> producer.send(new ProducerRecord<>(topic, step[1].getBytes(StandardCharsets.UTF_8))).get();
+                    case "offset" -> producer.sendOffsetsToTransaction(
+                            Map.of(new TopicPartition(topic, 0), new OffsetAndMetadata(Long.parseLong(step[1]))), consumer.groupMetadata());
+                    case "commit" -> producer.commitTransaction();
+                    default -> producer.abortTransaction();
+                }
+                System.out.println("ok");
+            }
         }
     }
 

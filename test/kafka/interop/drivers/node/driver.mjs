@@ -105,9 +105,24 @@ async function search() {
 }
 
 async function transact() {
-  const producer = newClient().producer({ transactionalId: topic });
+  const producer = newClient().producer({ transactionalId: topic, maxInFlightRequests: 1 });
   await producer.connect();
-  await producer.transaction();
+  let transaction;
+  for await (const line of createInterface({ input: process.stdin })) {
+    const [step, argument] = line.split(" ");
+    if (step === "begin" || transaction === undefined) {
+      transaction = await producer.transaction();
+    } else if (step === "send") {
+      await transaction.send({ topic, messages: [{ value: argument }] });
+    } else if (step === "offset") {
+      await transaction.sendOffsets({ consumerGroupId: topic, topics: [{ topic, partitions: [{ partition: 0, offset: argument }] }] });
+    } else if (step === "commit") {
+      await transaction.commit();
+    } else {
+      await transaction.abort();
+    }
+    console.log("ok");
+  }
   await producer.disconnect();
 }
 

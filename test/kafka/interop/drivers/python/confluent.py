@@ -4,7 +4,7 @@ from contextlib import closing
 from typing import cast
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
-from contract import COMMAND, OPTIONS, TOPIC, Record, print_record, read_batches
+from contract import COMMAND, OPTIONS, TOPIC, Record, print_record, read_batches, read_steps
 
 
 def settings() -> dict[str, str]:
@@ -54,7 +54,22 @@ def search() -> None:
 
 
 def transact() -> None:
-    Producer({**settings(), "transactional.id": TOPIC}).init_transactions()
+    producer = Producer({**settings(), "transactional.id": TOPIC})
+    producer.init_transactions()
+    with closing(Consumer({**settings(), "group.id": TOPIC})) as consumer:
+        for step, argument in read_steps():
+            if step == "begin":
+                producer.begin_transaction()
+            elif step == "send":
+                producer.produce(TOPIC, argument.encode(), on_delivery=check_delivery)
+                producer.flush()
+            elif step == "offset":
+                offsets = [TopicPartition(TOPIC, 0, int(argument))]
+                producer.send_offsets_to_transaction(offsets, consumer.consumer_group_metadata())
+            elif step == "commit":
+                producer.commit_transaction()
+            else:
+                producer.abort_transaction()
 
 
 if __name__ == "__main__":

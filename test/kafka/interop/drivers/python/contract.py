@@ -40,3 +40,11 @@ def read_batches() -> Iterator[list[Record]]:
 def print_record(partition: int | None, offset: int | None, record: Record) -> None:
     headers = [f"{name},{encode(value)}" for name, value in record.headers]
     print(partition, offset, record.time, encode(record.key), encode(record.value), *headers, sep=",", flush=True)
+
+
+def read_steps() -> Iterator[tuple[str, str]]:
+    """Yields each step of a transaction with its argument, and confirms it when the caller asks for the next."""
+    for line in sys.stdin:
+        step, _, argument = line.strip().partition(" ")
+        yield step, argument
+        print("ok", flush=True)

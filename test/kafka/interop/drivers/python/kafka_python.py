@@ -3,8 +3,8 @@
 from contextlib import closing
 from itertools import islice
 
-from contract import COMMAND, OPTIONS, TOPIC, Record, print_record, read_batches
-from kafka import KafkaConsumer, KafkaProducer, TopicPartition  # type: ignore[import-untyped]
+from contract import COMMAND, OPTIONS, TOPIC, Record, print_record, read_batches, read_steps
+from kafka import KafkaConsumer, KafkaProducer, OffsetAndMetadata, TopicPartition  # type: ignore[import-untyped]
 
 
 def settings() -> dict[str, str]:
@@ -45,7 +45,20 @@ def search() -> None:
 
 
 def transact() -> None:
-    KafkaProducer(**settings(), transactional_id=TOPIC).init_transactions()
+    with closing(KafkaProducer(**settings(), transactional_id=TOPIC)) as producer:
+        producer.init_transactions()
+        for step, argument in read_steps():
+            if step == "begin":
+                producer.begin_transaction()
+            elif step == "send":
+                producer.send(TOPIC, argument.encode()).get()
+            elif step == "offset":
+                offsets = {TopicPartition(TOPIC, 0): OffsetAndMetadata(int(argument), "", -1)}
+                producer.send_offsets_to_transaction(offsets, TOPIC)
+            elif step == "commit":
+                producer.commit_transaction()
+            else:
+                producer.abort_transaction()
 
 
 if __name__ == "__main__":
