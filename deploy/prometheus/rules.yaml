@@ -425,6 +425,24 @@ groups:
           summary: The Kafka group {{ $labels.group }} keeps rebalancing.
           description: Its members pause at each rebalance, and may process records twice. The leader's log names the member and the cause.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdgroupkeepsrebalancing
+      - alert: LogdTransactionOld
+        expr: min by (cluster, namespace, job) (logd_transaction_oldest_seconds) > 300
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: A Kafka transaction in {{ $labels.job }} has been open for {{ $value | humanizeDuration }}.
+          description: All readers of its partitions wait at its first record. Writes go on. logd transaction list names it.
+          runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdtransactionold
+      - alert: LogdTransactionsNearLimit
+        expr: min by (cluster, namespace, job) (logd_transaction_tables_used_ratio) >= 0.8
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: The Kafka transactions of {{ $labels.job }} are at {{ $value | humanizePercentage }} of a limit.
+          description: At the limit, transactional producers retry until other transactions have ended. Other clients notice nothing.
+          runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdtransactionsnearlimit
       - alert: LogdJobsLost
         expr: time() - max by (cluster, namespace, job, topic, consumer) (logd_consumer_last_lost_job_timestamp_seconds > 0) < 1800
         labels:

@@ -48,13 +48,18 @@ func (tr *topicReader) all(ctx context.Context) Records {
 }
 
 // describe is Topic.Describe, but tells a missing permission from a missing topic. It refuses several partitions.
+// The description ends before the records of an open Kafka transaction, for which a reader would have to wait.
 func describe(ctx context.Context, topic *client.Topic) (*logv1.Topic, error) {
 	t, err := topic.Describe(ctx)
 	if apierr.ReasonOf(err) == apierr.ReasonTopicNotFound {
 		_, refusal := topic.Offsets(ctx)
 		err = cmp.Or(refusal, err)
 	}
-	return t, cmp.Or(err, topiclist.CheckSingle(t))
+	if err != nil {
+		return t, err
+	}
+	t.Next -= t.GetUndecided()
+	return t, topiclist.CheckSingle(t)
 }
 
 var errStopped = errors.New("the iteration has stopped")

@@ -12,6 +12,7 @@ import (
 	"github.com/logd-io/logd/internal/testutil/txntest"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"
 	"github.com/logd-io/logd/pkg/replica/entry"
 )
@@ -20,8 +21,9 @@ import (
 func (s *site) transact(id, value string) *txntest.Producer {
 	s.t.Helper()
 	for _, name := range []string{"left", "right"} {
-		_, err := s.Topic(name).Create(s.t.Context(), 0)
-		require.NoError(s.t, err)
+		if _, err := s.Topic(name).Create(s.t.Context(), 0); apierr.ReasonOf(err) != apierr.ReasonTopicExists {
+			require.NoError(s.t, err)
+		}
 	}
 	return txntest.New(s.t, s.cluster.Kafka(), id).Write(&kgo.Record{Topic: "left", Value: []byte(value)}, &kgo.Record{Topic: "right", Value: []byte(value)})
 }

@@ -3,6 +3,7 @@ package kafka_test
 import (
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -265,6 +266,35 @@ func TestATransactionOutlivesItsLeaderAndItsProxy(t *testing.T) {
 	require.NoError(t, err)
 	c.requireValues(t, "orders", "a", "b", "c", "d")
 	x.requireOffset(0)
+}
+
+// T5: one follower has the records of a transaction long before it learns of their commit.
+func TestAReaderOfOnePartOfACommitGetsTheOthers(t *testing.T) {
+	t.Parallel()
+	c := start(t)
+	c.createTopic("events", 1)
+	c.createTopic("state", 1, "cleanup.policy=compact")
+	producer := txntest.New(t, []string{c.addProxy().broker}, "bank")
+	leader, err := c.WaitLeader(t.Context())
+	require.NoError(t, err)
+	slow := c.Nodes()[(slices.Index(c.Nodes(), leader)+1)%3]
+	for round := range uint64(8) {
+		value := fmt.Append(nil, round)
+		slow.Lag(0)
+		producer.Write(&kgo.Record{Topic: "state", Key: []byte("total"), Value: value})
+		event := &kgo.Record{Topic: "events", Value: value}
+		producer.Write(event)
+		time.Sleep(200 * time.Millisecond) // the follower catches up. If it does not, this round only proves less
+		slow.Lag(150 * time.Millisecond)
+		producer.Commit()
+		_, err := c.log.Topic("events").Read(t.Context(), uint64(event.Offset))
+		require.NoError(t, err)
+		for range 4 {
+			got, err := c.log.Topic("state").Key("total").Get(t.Context())
+			require.NoError(t, err, "the reader has gone back before the commit")
+			require.Equal(t, value, got.GetValue(), "the reader has gone back before the commit")
+		}
+	}
 }
 
 func TestTransactionsNeedTheirPermissions(t *testing.T) {

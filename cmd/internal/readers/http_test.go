@@ -151,5 +151,8 @@ func readTail(r *round, q *query, from string) (cell, error) {
 		}
 		all = append(all, got)
 	}
+	if err := lines.Err(); err != nil {
+		return "", err
+	}
 	return q.ofRange(all)
 }

@@ -20,6 +20,7 @@ type query struct {
 	ctx       context.Context
 	topicName string // the topic's name as the reader gives it
 	isBare    bool   // topicName means several partitions
+	mustStop  bool   // the table says that the reader waits or ends at the subject
 }
 
 // results are the records that a reader has got, in its order.
@@ -38,10 +39,10 @@ func (q *query) isOwn(r result) bool {
 	return !q.isBare || r.partition != nil && *r.partition == q.partition
 }
 
-// isLast reports whether a result is the last record of the subject's partition. With an open subject, it is also any record
-// that the reader should have waited for. So a reader that waits only after such a record cannot pass.
+// isLast reports whether a result is the last record of the subject's partition. If the reader must stop at the subject,
+// it is also any record from there on. So a reader that waits only after such a record cannot pass.
 func (q *query) isLast(r result) bool {
-	return q.isOwn(r) && (r.GetOffset() == lastOffset || q.transaction == staysOpen && r.GetOffset() >= subjectOffset)
+	return q.isOwn(r) && (r.GetOffset() == lastOffset || q.mustStop && r.GetOffset() >= subjectOffset)
 }
 
 // isIntact reports whether r is what was appended at its offset.
@@ -113,7 +114,7 @@ func (q *query) ofSelection(all results) (cell, error) {
 // that returns nothing at all would pass for one that skips the subject.
 func (q *query) ofRange(all results) (cell, error) {
 	hasOlder := slices.ContainsFunc(all, func(r result) bool { return q.isOwn(r) && r.GetOffset() == olderOffset })
-	if q.transaction == staysOpen && hasOlder && !slices.ContainsFunc(all, q.isLast) {
+	if q.mustStop && hasOlder && !slices.ContainsFunc(all, q.isLast) {
 		_, err := q.ofSelection(all)
 		return gotEnd, err
 	}

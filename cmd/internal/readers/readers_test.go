@@ -182,6 +182,7 @@ const patience = 200 * time.Millisecond
 // check compares one cell.
 func (r *round) check(column reader, q *query, want cell) {
 	q.ctx = testutil.Context(q.t, timeout)
+	q.mustStop = want == gotWaiting || want == gotEnd
 	if want == gotWaiting {
 		q.ctx = testutil.Context(q.t, patience)
 	}

@@ -162,6 +162,9 @@ func (in *inspection) get(offset record.Offset) (Job, error) {
 		// The record may still be readable, but retention has deleted it, so it must not be shown.
 		return Job{Job: jobs.Job{Offset: offset, State: jobs.Finished}}, nil
 	}
+	if stable := in.Topic.ReadEnd(); stable <= offset && offset < in.Topic.Next {
+		return Job{}, &catalog.OpenError{Topic: in.Topic.Name, Offset: stable}
+	}
 	rec, err := in.records.read(in.t.topics, in.Topic, offset)
 	_, gone := lostToRetention(err)
 	j.State = in.stateOf(&row)

@@ -45,7 +45,7 @@ type Frozen struct {
 
 // Freeze needs format 3. It copies no table.
 func (m *Machine) Freeze() *Frozen {
-	rules := make(map[uint64]manifest.Rule)
+	rules := map[uint64]manifest.Rule{record.OutcomesTopicID: m.Rule(record.OutcomesTopicID)}
 	floor := m.LogFloor()
 	for t := range m.topics.byID.All {
 		if t.PositionAfter > floor {

@@ -564,6 +564,29 @@ groups:
     for: 45m
     labels:
       severity: warning
+  - alert: LogdTransactionOld
+    annotations:
+      description: All readers of its partitions wait at its first record. Writes
+        go on. logd transaction list names it.
+      runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdtransactionold
+      summary: A Kafka transaction in {{ $labels.job }} has been open for {{ $value
+        | humanizeDuration }}.
+    expr: min by (cluster, namespace, job) (logd_transaction_oldest_seconds) > 300
+    for: 1m
+    labels:
+      severity: warning
+  - alert: LogdTransactionsNearLimit
+    annotations:
+      description: At the limit, transactional producers retry until other transactions
+        have ended. Other clients notice nothing.
+      runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdtransactionsnearlimit
+      summary: The Kafka transactions of {{ $labels.job }} are at {{ $value | humanizePercentage
+        }} of a limit.
+    expr: min by (cluster, namespace, job) (logd_transaction_tables_used_ratio) >=
+      0.8
+    for: 10m
+    labels:
+      severity: warning
   - alert: LogdJobsLost
     annotations:
       description: Retention deleted unfinished jobs in the last 30 minutes. These

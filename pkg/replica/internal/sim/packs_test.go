@@ -26,7 +26,7 @@ func TestPacksThroughFaults(t *testing.T) {
 			t.Parallel()
 			res := simulate(t, simOptions{
 				seed: seed, oldLogs: seed > 0, length: 20 * time.Second, packs: true, consumers: seed > 0, keys: seed != 1, bucket: seed == 2,
-				partitions: seed == 0, compression: seed != 1, transactions: seed == 1,
+				partitions: seed == 0, compression: seed != 1, transactions: seed > 0,
 			})
 			t.Logf("%v virtual; %s", res.virtual.Round(time.Second), res.counts)
 			if res.found != nil {

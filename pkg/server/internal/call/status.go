@@ -157,6 +157,8 @@ func (e Errors) toAPIError(err error) error {
 		return apierr.Overloaded{RetryAfter: time.Second, Why: evicted.Error(), Bucket: apierr.BucketFailing}
 	case errors.Is(err, catalog.ErrRestoring):
 		return apierr.Behind{}
+	case errors.As(err, new(*catalog.OpenError)):
+		return apierr.NotRead{Why: ExplainLookup("", err)}
 	case errors.As(err, &gap):
 		return apierr.SequenceGap{Want: gap.Want, Got: gap.Got}
 	case errors.As(err, &fenced):
