@@ -34,9 +34,7 @@ func checkDebezium(a *appTest) {
 	db.query(snapshot.String())
 
 	connect := a.startConnect()
-	connect.configure(fillIn(a.t, "apps/debezium/connector.json", map[string]string{
-		"HOST": db.host, "PORT": postgresPort, "PASSWORD": db.password, "TOPIC": topic(a.t),
-	}))
+	connect.configure(a.connectorFor(db))
 	out := a.follow(productsTopic)
 	out.requireHistories(table, rowAfter)
 
@@ -62,6 +60,13 @@ func checkDebezium(a *appTest) {
 	a.manage("set", productsTopic, "-compaction-lag", "0") // the lag has kept every change for the comparison
 	a.compact(productsTopic).requireHistories(table.compacted(), rowAfter)
 	a.requireRowsByKey(db, len(table))
+}
+
+// connectorFor returns the settings of the connector that copies a database.
+func (a *appTest) connectorFor(db *postgres) string {
+	return fillIn(a.t, "apps/debezium/connector.json", map[string]string{
+		"HOST": db.host, "PORT": postgresPort, "PASSWORD": db.password, "TOPIC": topic(a.t),
+	})
 }
 
 // requireRowsByKey requires that curl reads what PostgreSQL has for each id below count, without naming a partition.

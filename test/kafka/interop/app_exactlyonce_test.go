@@ -3,7 +3,6 @@ package interop_test
 import (
 	"fmt"
 	"net"
-	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -113,29 +112,29 @@ func (a *appTest) lastCheckpoint(root string) (last string) {
 	return last
 }
 
-// checkConnectExactlyOnce copies the lines of a growing file. The worker stores its place in the file with the lines, in one
-// transaction, and fences its predecessor's task.
+// checkConnectExactlyOnce copies the inserts of a table with Debezium. The worker stores its place in PostgreSQL's log with the
+// events, in one transaction, and fences its predecessor's task.
 func checkConnectExactlyOnce(a *appTest) {
-	out := a.create("-out")
-	file, err := os.Create(filepath.Join(a.t.TempDir(), "lines"))
-	require.NoError(a.t, err)
-	defer file.Close()
+	db := a.startPostgres()
+	db.query("CREATE TABLE products (id int PRIMARY KEY, name text NOT NULL)")
+	session := db.session()
+	table := productHistories{}
+	out := a.create(productsTopic)
 	feed := func(i int) error {
-		_, err := fmt.Fprintln(file, "line", i)
+		_, err := fmt.Fprintln(session, table.insert(i))
 		return err
 	}
+	connector := strings.Replace(a.connectorFor(db), "{", `{"exactly.once.support": "required",`, 1)
 	address := net.JoinHostPort(a.Host(111), connectPort)
 	isConfigured := false
 	a.feedThroughKills(out, feed, func(broker string) *harness.Process {
 		worker := a.launchWorker(broker, address, "exactly.once.source.support=enabled")
 		if !isConfigured {
 			isConfigured = true
-			connect := &connectCluster{test: a, workers: map[string]*harness.Process{address: worker}}
-			connect.configure(fmt.Sprintf(`{"connector.class": "FileStreamSource", "exactly.once.support": "required", "file": %q, "topic": %q,
-				"value.converter": "org.apache.kafka.connect.storage.StringConverter"}`, file.Name(), topic(a.t)+"-out"))
+			(&connectCluster{test: a, workers: map[string]*harness.Process{address: worker}}).configure(connector)
 		}
 		return worker
 	})
-	out.requireValues(formatEach("line %d", a.inputs))
+	out.requireHistories(table, rowAfter)
 	a.logCounts(out)
 }
