@@ -21,6 +21,7 @@ type client struct {
 	hasNoTopicCreation    bool // by default, it does not ask for it
 	hasNoTransactions     bool
 	hasOnlyMembersOffsets bool // its transactions commit only what a member has read. Its own suite tests that
+	neverRepeatsEndTxn    bool // a broken connection fails its commit
 	hasNoAcks             bool // and it sends over any connection of a pool, so a held batch can be overtaken
 }
 
@@ -38,7 +39,7 @@ var allClients = []client{
 	{name: "kafka-python-3", command: python("python", "kafka_python.py"), isQuick: true, cannotSend: isRefusedByKafkaPython},
 	{name: "franz-go", command: golang("franz-go"), hasNoTopicCreation: true, hasOnlyMembersOffsets: true},
 	{name: "kafka-python-2", command: python("python-old", "kafka_python.py"), cannotSend: isRefusedByKafkaPython, hasNoTransactions: true},
-	{name: "kafkajs", command: []string{"node", tools + "node/driver.mjs"}, isQuick: true, codecs: []string{"none", "gzip"}, cannotSend: hasNullHeader},
+	{name: "kafkajs", command: []string{"node", tools + "node/driver.mjs"}, isQuick: true, codecs: []string{"none", "gzip"}, cannotSend: hasNullHeader, neverRepeatsEndTxn: true},
 	{name: "sarama", command: golang("sarama"), isQuick: true},
 	{name: "kafka-go", command: golang("kafka-go"), hasNoAcks: true, readsEmptyAsNull: true, hasNoTopicCreation: true, hasNoTransactions: true},
 }

@@ -87,10 +87,13 @@ func (w *world) post(t *testing.T, records []line.Record) {
 // list returns all records of a topic with one partition, once it has at least count.
 func (w *world) list(t *testing.T, count int) (records []line.Record) {
 	t.Helper()
+	var next int64
 	until(t, fmt.Sprintf("HTTP lists %d records", count), func() bool {
-		page := w.call(t, http.MethodGet, fmt.Sprint("/records?n=1000&from=", len(records)), nil)
+		page := w.call(t, http.MethodGet, fmt.Sprint("/records?n=1000&from=", next), nil)
 		for text := range bytes.Lines(page) {
-			records = append(records, parseListed(t, text))
+			r := parseListed(t, text)
+			records = append(records, r)
+			next = r.Offset + 1
 		}
 		return len(page) == 0 && len(records) >= count
 	})

@@ -2,6 +2,7 @@ package interop_test
 
 import (
 	"fmt"
+	"path/filepath"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -48,6 +49,11 @@ func (w *world) requireOffset(t *testing.T, c client, want int) {
 	}
 }
 
+func (w *world) openTransactions(t *testing.T) string {
+	t.Helper()
+	return run(t, "", filepath.Join(*bin, "logd"), "transaction", "list", "-address", w.Proxy[0].Addr)
+}
+
 // checkTransactions commits and aborts, and leaves a transaction open that the next instance must abort through another proxy.
 func (w *world) checkTransactions(t *testing.T, c client) {
 	w.createTopic(t, 1)
@@ -66,13 +72,22 @@ func (w *world) checkTransactions(t *testing.T, c client) {
 	c.requireReads(t, w.sidecars[0], records)
 }
 
-// T4: the tap withholds an EndTxn, and breaks the connection. The client repeats the call, and goes on. The first request arrives
+// T4: the tap withholds a call, and breaks the connection. The client repeats the call, and goes on. The first request arrives
 // within the next transaction.
 func (w *world) checkLateRequests(t *testing.T, c client) {
 	w.createTopic(t, 1)
 	producer := c.start(t, "transact", w.tap.address)
+	release := w.tap.withhold(kmsg.AddPartitionsToTxn, topic(t))
+	producer.do("begin", "send first", "commit")
+	require.NoError(t, release())
+	require.NotContains(t, w.openTransactions(t), topic(t), "a late request has opened a transaction")
+	if c.neverRepeatsEndTxn {
+		w.requireCommitted(t, "first")
+		return
+	}
+
 	producer.do("begin", "send a")
-	release := w.tap.withhold(kmsg.EndTxn, topic(t))
+	release = w.tap.withhold(kmsg.EndTxn, topic(t))
 	producer.do("commit", "begin", "send aborted")
 	require.NoError(t, release())
 
@@ -81,7 +96,7 @@ func (w *world) checkLateRequests(t *testing.T, c client) {
 	require.NoError(t, release())
 	producer.do("send c", "commit")
 	producer.finish()
-	w.requireCommitted(t, "a", "b", "c")
+	w.requireCommitted(t, "first", "a", "b", "c")
 }
 
 // checkTransactionSurvives kills the leader within a transaction, and again just before its commit.
