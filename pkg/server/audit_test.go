@@ -77,6 +77,8 @@ var auditedCalls = map[string]auditedCall{
 
 	"reset a group": {method: "/log.v1.Groups/Reset", request: `group: "g-$" before_end: 0`, line: "topic=$ cursor=g-$ offset=2 from=1"},
 
+	"abort a transaction": {method: "/log.v1.Transactions/Abort", request: `transactional_id: "$"`, line: "transactional_id=$ partitions=0"},
+
 	"Kafka: delete a topic": {method: "/node.v1.Kafka/ChangeTopics", request: `topic: "$" delete {}`, line: "change=delete topic=$"},
 	"Kafka: trim":           {method: "/node.v1.Kafka/ChangeTopics", request: `topic: "$" trim {before: 1}`, line: "change=trim topic=$ before=1"},
 	"Kafka: configure": {
@@ -134,9 +136,9 @@ var auditedCalls = map[string]auditedCall{
 // harmlessMethods destroy nothing, or belong to the data path: they append records, tombstones included, or report a consumer's progress.
 var harmlessMethods = strings.Fields(`
 	Produce ProduceStream ProduceBatch ProduceBatchStream Append AppendKeys AppendKafka Schedule Add Delete Copy EnableTopics
-	Commit Receive Ack AckStream Retry Release Finish HoldCursor JoinGroup SyncGroup Heartbeat ConsumerHeartbeat LeaveGroup
+	Commit Receive Ack AckStream Retry Release Finish HoldCursor JoinGroup SyncGroup Heartbeat ConsumerHeartbeat LeaveGroup Transact
 	Consume ConsumeStream Get GetMany Read ReadRange ReadPages List Find Describe DescribePages GetOffsets GetServers GetErasure
-	ListTopics ListCursors ListQueues ListOffsets ListGroups ListKeys DescribeTopics DescribeGroups Offsets TopicOffsets
+	ListTopics ListCursors ListQueues ListOffsets ListGroups ListKeys DescribeTopics DescribeGroups DescribeTransactions Offsets TopicOffsets
 	Fetch FetchStream FetchTopic FetchTopicStream FetchKey FetchKeys FetchKeyRange GatherKeys FetchPartitions FetchOffsets
 	PlanBackup PlanBackupPages FetchBackup FetchBackupPages FetchEntries FetchCheckpoint StreamCheckpoint CompareHash ReadIndex
 	WatchCluster Stats Tunnel Join Promise InstallKey`)
@@ -164,7 +166,7 @@ type auditRig struct {
 
 func startAuditRig(t *testing.T) *auditRig {
 	r := &auditRig{hang: faultfs.NewHang()}
-	policy := "p, ops, *, admin\np, p1, *, manage\np, alice, *, manage\np, alice, *, consume\n"
+	policy := "p, ops, *, admin\np, p1, *, manage\np, alice, *, manage\np, alice, *, consume\np, p1, *, produce\np, alice, *, produce\n"
 	r.topicRig = startReplicaRig(t, policy, func(c *replica.Config) {
 		c.FS = faultfs.Wrap(c.FS, faultfs.When(faultfs.All(faultfs.Is(faultfs.Sync), r.isHanging.On), r.hang.Act))
 	})
@@ -197,7 +199,7 @@ func invokeText(ctx context.Context, conn *grpc.ClientConn, method, request stri
 	return nil
 }
 
-// prepare creates the topics, consumers and copies that auditedCalls change.
+// prepare creates the topics, consumers, copies and transactions that auditedCalls change.
 func (r *auditRig) prepare(name string) {
 	r.fill(name, "a", "b")
 	for _, step := range [][2]string{
@@ -212,6 +214,23 @@ func (r *auditRig) prepare(name string) {
 	} {
 		require.NoError(r.t, invokeText(r.ctx, r.admin, step[0], strings.ReplaceAll(step[1], "$", name)), step[0])
 	}
+	r.openTransaction(name)
+}
+
+// openTransaction opens a transaction without records, whose id and topic have the name.
+func (r *auditRig) openTransaction(name string) {
+	kafka := nodev1.NewKafkaClient(r.admin)
+	producer, err := kafka.Transact(r.ctx, &nodev1.TransactRequest{
+		Call: nodev1.TransactRequest_CALL_INIT_PRODUCER, TransactionalId: []byte(name), ProducerId: -1, Epoch: -1, TimeoutMs: 600_000,
+	})
+	require.NoError(r.t, err)
+	require.Nil(r.t, producer.GetError())
+	added, err := kafka.Transact(r.ctx, &nodev1.TransactRequest{
+		Call: nodev1.TransactRequest_CALL_ADD_PARTITIONS, TransactionalId: []byte(name), ProducerId: producer.GetProducerId(), Epoch: producer.GetEpoch(),
+		Ticket: producer.GetTicket(), Partitions: []*nodev1.GroupOffset{{Topic: []byte(name)}},
+	})
+	require.NoError(r.t, err)
+	require.Nil(r.t, added.GetError())
 }
 
 // Each call is made once to its end, and then for many topics at once by callers that leave before anything commits.

@@ -82,6 +82,7 @@ func TestSystemConsole(t *testing.T) {
 		"partitioned jobs":  fixJobsOfAllPartitions,
 		"watch a group":     func(t *testing.T, p person) { watchAGroup(t, p, c.Kafka()[0]) },
 		"reset a group":     resetAGroup,
+		"end a transaction": func(t *testing.T, p person) { endATransaction(t, p, c.Kafka()) },
 		"shorten a period":  shortenAPeriod,
 		"keep pinned jobs":  keepPinnedJobs,
 		"markup stays text": markupStaysText,

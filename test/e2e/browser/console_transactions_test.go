@@ -1,0 +1,36 @@
+package browser_test
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/logd-io/logd/internal/testutil/txntest"
+)
+
+// A person who misses a record finds the transaction in its way, and aborts that.
+func endATransaction(t *testing.T, p person, brokers []string) {
+	p.call(t, "PUT", "topics/payouts")
+	producer := txntest.New(t, brokers, "<b>till</b>")
+	producer.Write(&kgo.Record{Topic: "payouts", Value: []byte("paid out")}).Commit()
+	producer.Write(&kgo.Record{Topic: "payouts", Value: []byte("undecided")})
+	p.produce(t, "payouts", 1)
+	showsOpenRecord := func() bool { return eval[bool](p.tab, `document.body.innerText.includes('undecided')`) }
+
+	p.goTo("topics/payouts")
+	p.sees("paid out", "2 offsets at the end wait for an open Kafka transaction")
+	require.False(t, showsOpenRecord())
+	p.click("an open Kafka transaction")
+	p.sees("<b>till</b>", "payouts:0 at 1")
+	p.requireNames("transactions")
+
+	open := func() any { return len(p.field(t, "transactions?topic=payouts", "transactions").([]any)) }
+	p.confirm(func() { p.click("Abort") }, open, "Abort transaction", "Abort the transaction of <b>till</b>?", "its records in 1 partition")
+	p.sees("No open transactions")
+	require.Error(t, producer.TryEnd(true))
+
+	p.goTo("topics/payouts")
+	p.sees("paid out")
+	require.False(t, showsOpenRecord())
+}
