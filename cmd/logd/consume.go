@@ -217,6 +217,24 @@ func warnOfPinnedJobs(ctx context.Context, env cli.Env, connect *cli.Connect, to
 	}
 }
 
+// warnOfOpenRecords says if a read up to the end of the topic has ended at an open transaction. It stays silent after an error,
+// since the read itself has succeeded.
+func warnOfOpenRecords(ctx context.Context, env cli.Env, c *client.Client, topic string) {
+	if topic == "" { // only the proxy knows which topic that is
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Second) // reads need no leader, but this call does
+	defer cancel()
+	open, err := c.Transactions(ctx, topic)
+	if err != nil || len(open.GetTransactions()) == 0 {
+		return
+	}
+	// A running producer always has a young one, which delays a reader no more than a follower's lag does.
+	if oldest := open.GetTransactions()[0]; time.Duration(oldest.GetAgeMs())*time.Millisecond >= time.Second {
+		warnf(env)("the output lacks all that follows the first record of an open transaction; 'logd transaction list' shows it")
+	}
+}
+
 func printRange(ctx context.Context, env cli.Env, connect *cli.Connect, topic string, o consume.Options, line func(*uint32, *logv1.Record) ([]byte, error)) error {
 	c, err := connect.DialWithCallTimeout()
 	if err != nil {
@@ -236,6 +254,9 @@ func printRange(ctx context.Context, env cli.Env, connect *cli.Connect, topic st
 		}
 		return out.write(text)
 	})
+	if mayEndEarly := !o.Follow && !o.Linearizable && o.Until == nil && (o.Limit == 0 || o.Newest); mayEndEarly && err == nil {
+		warnOfOpenRecords(ctx, env, c, topic)
+	}
 	switch {
 	case err == nil || ctx.Err() == nil:
 	case o.Follow:

@@ -70,7 +70,12 @@ func (c *keyCall) list(ctx context.Context, prefix []byte) (*consume.KeyList, er
 	}
 	scanned := cli.ShowCounter(c.env, "scanning", "records")
 	defer scanned.Stop()
-	return consume.ListKeys(ctx, server, *c.topic, prefix, func() { scanned.Add(1) })
+	keys, err := consume.ListKeys(ctx, server, *c.topic, prefix, func() { scanned.Add(1) })
+	if err != nil {
+		return nil, err
+	}
+	warnOfOpenRecords(ctx, c.env, server, *c.topic)
+	return keys, nil
 }
 
 type listedKey struct {

@@ -329,7 +329,7 @@ func writeMirror(w io.Writer, format cli.Format, s *mirror.Status) error {
 		{Name: "Topics", Value: strings.Join(s.Patterns, " ")}, {Name: "Lacks", Value: lacks},
 	}
 	if len(s.Unchecked) > 0 {
-		facts = append(facts, cli.Fact{Name: "Unchecked", Value: strings.Join(s.Unchecked, " ") + " (a cluster has dropped the last copied record)"})
+		facts = append(facts, cli.Fact{Name: "Unchecked", Value: strings.Join(s.Unchecked, " ") + " (a cluster has dropped the last copied record, or a transaction hides it)"})
 	}
 	if len(s.Incomplete) > 0 {
 		facts = append(facts, cli.Fact{Name: "Incomplete", Value: strings.Join(s.Incomplete, " ") + " (keys may be missing until a copy has passed the source's compaction)"})

@@ -78,6 +78,7 @@ func (s currentSource) Offsets(ctx context.Context, unixNano *int64) (*logv1.Top
 		}
 	}
 	got.Next = max(got.GetNext(), leader.Next)
+	got.Stable = nil // the transaction may have ended since. If not, the leader says so when it reads the key
 	return got, nil
 }
 

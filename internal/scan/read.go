@@ -73,10 +73,13 @@ func (s *Scan) read(ctx context.Context, page *Page, each func([]byte) error) er
 
 // step makes one call for the page.
 func (s *Scan) step(ctx context.Context, page *Page, each func([]byte) error) error {
-	switch {
-	case s.index != nil:
+	if s.index != nil {
 		return s.byIndex(ctx, page, each)
-	case s.query.Newest:
+	}
+	if err := s.awaitTransaction(ctx); err != nil {
+		return err
+	}
+	if s.query.Newest {
 		return s.backward(ctx, page, each)
 	}
 	return s.forward(ctx, page, each)
@@ -93,6 +96,9 @@ func (s *Scan) needed(page *Page) uint64 {
 // forward reads one stream from the start of the range.
 func (s *Scan) forward(ctx context.Context, page *Page, each func([]byte) error) error {
 	span := s.rest
+	if s.stable != nil {
+		span.Next = min(span.Next, *s.stable) // a stream would wait there without a limit
+	}
 	err := s.stream(ctx, span, func(response []byte, rest Span, isRecord bool) error {
 		s.isAnchored = true
 		page.ScanBytes -= int64(len(response) + recordOverhead)
@@ -102,7 +108,8 @@ func (s *Scan) forward(ctx context.Context, page *Page, each func([]byte) error)
 			}
 		}
 		// Advance only after the delivery, so that a record that the callback refuses is in the next page.
-		s.rest = rest
+		s.rest.First = rest.First
+		s.rest.Clean = rest.Clean
 		if page.isFull() {
 			return ErrStop
 		}

@@ -77,7 +77,8 @@ type Scan struct {
 	window     uint64 // newest first: how many offsets the next stream reads
 	holes      uint64 // newest first: how many of the passed offsets had no record
 	hasKeys    bool
-	overflow   uint64 // newest first: the offset at which a window last overflowed, or 0
+	stable     *uint64 // the first open record of a transaction, if a node has reported one
+	overflow   uint64  // newest first: the offset at which a window last overflowed, or 0
 }
 
 // Open resolves q. It returns OFFSET_OUT_OF_RANGE if From is an offset beyond the topic's end or, oldest first, one that
@@ -87,19 +88,21 @@ func Open(ctx context.Context, src Source, q Query) (*Scan, error) {
 	if q.Until != nil {
 		until = *q.Until
 	}
-	topic, first, err := locate(ctx, src, q.From)
+	got, err := offsetsFor(ctx, src, q.From)
 	if err != nil {
 		return nil, err
 	}
+	topic, first := locate(got, q.From)
 	id := cmp.Or(q.TopicID, topic.TopicID)
 	isOtherTopic := id != topic.TopicID
 	next := until.Resolve(topic.First, topic.Next, 0)
 	if !until.Time.IsZero() {
-		var again Span
-		again, next, err = locate(ctx, src, until)
+		got, err = offsetsFor(ctx, src, until)
 		if err != nil {
 			return nil, err
 		}
+		var again Span
+		again, next = locate(got, until)
 		isOtherTopic = isOtherTopic || again.TopicID != id
 	}
 	// A node that has nothing as new as From cannot place it among the records that it lacks, so its own end applies.
@@ -124,23 +127,28 @@ func Open(ctx context.Context, src Source, q Query) (*Scan, error) {
 	}
 	first = max(first, topic.First)
 	rest := Span{id, first, max(first, min(next, topic.Next)), q.Clean}
-	s := &Scan{query: q, matcher: q.Filter.Matcher(), rest: rest, isAnchored: q.From.Exact, window: firstWindow}
+	s := &Scan{query: q, matcher: q.Filter.Matcher(), rest: rest, isAnchored: q.From.Exact, window: firstWindow, stable: got.Stable}
 	s.SetSource(src)
 	return s, nil
 }
 
-// locate returns the topic's offsets as some node has them, and the offset of the given point.
-func locate(ctx context.Context, src Source, at syntax.Start) (Span, uint64, error) {
+// offsetsFor returns the topic's offsets as some node has them, with what locate needs for the given point.
+func offsetsFor(ctx context.Context, src Source, at syntax.Start) (*logv1.TopicOffsetsResponse, error) {
 	got, err := src.Offsets(ctx, at.UnixNano())
 	if err != nil {
-		return Span{}, 0, err
+		return nil, err
 	}
 	if !at.Time.IsZero() && got.AtTime == nil {
-		return Span{}, 0, errors.New("the server cannot look up offsets by time")
+		return nil, errors.New("the server cannot look up offsets by time")
 	}
+	return got, nil
+}
+
+// locate returns the readable offsets, and the offset of the given point.
+func locate(got *logv1.TopicOffsetsResponse, at syntax.Start) (Span, uint64) {
 	end := ReadableEnd(got)
 	// A start by time may lie behind an open record. It stays there, or the reader would get older records than it asked for.
-	return Span{got.GetTopicId(), got.GetLowest(), end, nil}, at.Resolve(got.GetLowest(), end, got.GetAtTime()), nil
+	return Span{got.GetTopicId(), got.GetLowest(), end, nil}, at.Resolve(got.GetLowest(), end, got.GetAtTime())
 }
 
 // ReadableEnd returns the offset up to which a reader gets records without waiting: the first open record of a transaction, or

@@ -19,7 +19,8 @@ import (
 // fakeTopic is a Source. Record n was appended at second n, and its own time is second n%10.
 type fakeTopic struct {
 	Span
-	follower  *Span // what Offsets sees, if it lags
+	follower  *Span          // what Offsets sees, if it lags
+	stable    func() *uint64 // nil: the topic has no transactions
 	size      func(offset uint64) int
 	before    func(offset uint64) error  // called before each record
 	holeEnd   func(offset uint64) uint64 // 0 for a record; nil: the topic has no keys
@@ -39,6 +40,9 @@ func (f *fakeTopic) Offsets(_ context.Context, unixNano *int64) (*logv1.TopicOff
 		s = *f.follower
 	}
 	got := &logv1.TopicOffsetsResponse{TopicId: s.TopicID, Lowest: s.First, Next: s.Next}
+	if f.stable != nil {
+		got.Stable = f.stable()
+	}
 	if unixNano != nil {
 		got.AtTime = new(min(max(uint64(*unixNano/1e9), s.First), s.Next))
 	}

@@ -94,7 +94,7 @@ type Compacted struct {
 }
 
 func (e Compacted) Error() string {
-	return fmt.Sprintf("compaction has removed offset %d of topic %q; continue at %d", e.Offset, e.Topic, e.Next)
+	return fmt.Sprintf("compaction or an aborted transaction has removed offset %d of topic %q; continue at %d", e.Offset, e.Topic, e.Next)
 }
 
 // GRPCStatus returns e as a gRPC status.

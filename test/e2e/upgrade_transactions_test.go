@@ -101,6 +101,11 @@ func TestUpgradeLatestOffersTransactionsAfterTheSwitch(t *testing.T) {
 	requireRefused()
 
 	w.switchToNewestFormat(formatOfPartitions)
-	txntest.New(t, []string{w.kafkaAddress(w.proxy)}, "till").Write(order("committed")).Commit()
+	var producer *txntest.Producer
+	w.until("the proxy has learnt of the switch", func() error {
+		producer = txntest.New(t, []string{w.kafkaAddress(w.proxy)}, "till")
+		return producer.TryWrite(order("committed"))
+	})
+	producer.Commit()
 	require.Equal(t, "committed", string(w.fetchKafka("orders", 1)[0].Value))
 }

@@ -51,10 +51,13 @@ export function historyView(view) {
   ] : state('This address names no key')];
 }
 
+// readablePart ends a topic's offsets at the first open record of a transaction. A list that went further would wait.
+const readablePart = (topic) => ({...topic, next_offset: topic.next_offset - (topic.undecided ?? 0)});
+
 // read shows one partition's records until the API says that the topic has several.
 function read(view) {
   const {topic, query} = view, region = h('div.stack'), single = new AbortController();
-  const offsets = (signal) => offsetsOf(topic, signal).catch((error) => {
+  const offsets = (signal) => offsetsOf(topic, signal).then(readablePart).catch((error) => {
     const needsOne = query.from || query.until;
     if (error.reason === 'PARTITIONED' && !needsOne) {
       const partitions = Number(error.metadata.partitions);
