@@ -93,7 +93,11 @@ func (h topicHandler) get(ctx context.Context, x *exchange) error {
 	if err != nil {
 		return err
 	}
-	return x.respond(http.StatusOK, offsetsJSON{x.topic, resp.GetTopicId(), record.Offset(resp.GetLowest()), record.Offset(resp.GetNext())})
+	offsets := offsetsJSON{x.topic, resp.GetTopicId(), record.Offset(resp.GetLowest()), record.Offset(resp.GetNext())}
+	return x.respond(http.StatusOK, struct {
+		offsetsJSON
+		Undecided uint64 `json:"undecided,omitempty"`
+	}{offsets, resp.GetNext() - scan.ReadableEnd(resp)})
 }
 
 // getSums describes a topic with several partitions by the sums of their offsets, as the list of topics does.
