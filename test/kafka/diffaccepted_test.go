@@ -110,7 +110,7 @@ var diffAccepted = []diffRule{
 	accept("only an empty group changes its type, whereas Kafka mixes members of both protocols"),
 	accept("a static member may repeat its first heartbeat, and leave for a restart without naming its instance"),
 	accept("any replication factor is accepted, since every node has every partition"),
-	accept("logd has no transactions, no empty cleanup.policy, and no group with an empty id"),
+	accept("logd has no empty cleanup.policy, and no group with an empty id"),
 }
 
 // rareDifferences provokes the accepted differences that random calls seldom reach, so that the test's counts show an outdated rule.
