@@ -352,3 +352,6 @@ func (n *node) waiting() int64 { return n.waits.Load() }
 
 func (*node) Erase(context.Context, string, manifest.Erase) (uint64, error) { return 1, nil }
 func (*node) Unpurged(context.Context, uint64) (map[string]string, error)   { return nil, nil }
+
+// ReadState reports that the state is being loaded, since this node has no machine.
+func (n *node) ReadState(func(*machine.Machine)) bool { return false }

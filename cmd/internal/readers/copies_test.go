@@ -111,8 +111,13 @@ func writeBackup(ctx context.Context, from *client.Client, topic string, to io.W
 	return err
 }
 
+// backupTurns limits the backups in flight. A node holds files for 16 of them, and would end the hold of the slow one, which is idle.
+var backupTurns = make(chan struct{}, 8)
+
 // readTopicBackup saves one topic. The node then reads it by offset where it can, and does not scan its files.
 func readTopicBackup(r *round, q *query) (cell, error) {
+	backupTurns <- struct{}{}
+	defer func() { <-backupTurns }()
 	var file bytes.Buffer
 	if err := writeBackup(q.ctx, r.proxy, q.topicName, &file); err != nil {
 		return "", err
