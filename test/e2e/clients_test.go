@@ -144,7 +144,7 @@ func TestSystemGrpcurl(t *testing.T) {
 		require.NoError(t, err, "%s\n%s", out, errs)
 		return out
 	}
-	require.Equal(t, "grpc.health.v1.Health\ngrpc.reflection.v1.ServerReflection\ngrpc.reflection.v1alpha.ServerReflection\nlog.v1.Groups\nlog.v1.Jobs\nlog.v1.Keys\nlog.v1.Log\nlog.v1.Topics\n", must(w.proxy.Addr, "list"))
+	require.Equal(t, "grpc.health.v1.Health\ngrpc.reflection.v1.ServerReflection\ngrpc.reflection.v1alpha.ServerReflection\nlog.v1.Groups\nlog.v1.Jobs\nlog.v1.Keys\nlog.v1.Log\nlog.v1.Topics\nlog.v1.Transactions\n", must(w.proxy.Addr, "list"))
 	require.Contains(t, must(w.proxy.Addr, "describe", "log.v1.ProduceRequest"), "log.v1.Record record = 1;")
 	require.Contains(t, must(w.proxy.Addr, "grpc.health.v1.Health/Check"), `"SERVING"`)
 

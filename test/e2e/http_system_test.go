@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/txntest"
 	"github.com/logd-io/logd/pkg/devcluster"
 	"github.com/logd-io/logd/pkg/devcluster/clustertest"
 	"github.com/logd-io/logd/test/harness"
@@ -121,6 +122,7 @@ func TestSystemHTTP(t *testing.T) {
 		defer member.Close()
 		require.NoError(u, member.PollFetches(u.w.ctx).Err())
 		require.NoError(u, member.CommitUncommittedOffsets(u.w.ctx))
+		txntest.New(u.T, dev.Kafka(), "till").Write(&kgo.Record{Topic: "payments"})
 		u.run("go", "run", "-buildvcs=false", ".", "http://"+dev.Proxy())
 	})
 }

@@ -116,6 +116,12 @@ func call(c *ClientWithResponses) {
 	must(c.GetGroupWithResponse(ctx, "billing", nil))
 	equal(must(c.ResetGroupWithResponse(ctx, "shipping", &ResetGroupParams{To: "earliest", Topic: new("payments")})).JSON200.IsNew, true)
 
+	open := must(c.ListTransactionsWithResponse(ctx, &ListTransactionsParams{Topic: new("payments")})).JSON200.Transactions[0]
+	equal(open.Partitions[0].Offset, 1)
+	must(c.GetOffsetsWithResponse(ctx, "payments", nil))
+	abort := &AbortTransactionParams{TransactionalId: open.TransactionalId, Number: &open.Number}
+	equal(must(c.AbortTransactionWithResponse(ctx, abort)).JSON200.TransactionalId, "till")
+
 	must(c.BookProduceWithResponse(ctx, nil, BookEnvelope{Record: BookRecord{Value: []byte("hi")}}))
 	equal(must(c.GetHealthWithResponse(ctx)).JSON200.Write.Ok, true)
 	must(c.GetRootWithResponse(ctx))
