@@ -104,7 +104,7 @@ func (d *differ) run(calls int) {
 		// These have their own topics and groups.
 		{0, d.smallSizeLimits}, {0, d.largeSizeLimits}, {0, d.decompressedLimits}, {0, d.timestampBounds}, {0, d.appendTimes},
 		{0, d.compaction}, {0, d.recreatedTopic}, {0, d.offsetsTopic}, {0, d.abandonedCommit}, {0, d.abandonedJoin},
-		{0, d.rareDifferences},
+		{0, d.transaction}, {0, d.rareDifferences},
 	} {
 		step.run()
 		all = append(all, slices.Repeat([]func(){step.run}, step.weight)...)

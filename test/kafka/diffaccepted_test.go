@@ -110,6 +110,12 @@ var diffAccepted = []diffRule{
 	accept("only an empty group changes its type, whereas Kafka mixes members of both protocols"),
 	accept("a static member may repeat its first heartbeat, and leave for a restart without naming its instance"),
 	accept("any replication factor is accepted, since every node has every partition"),
+	accept("a producer's description has no sequence number, and its times are those of the open transaction",
+		`^DescribeProducers .*/(CoordinatorEpoch|LastSequence|LastTimestamp) `, `^DescribeTransactions .*/StartTimestamp `),
+	accept("offsets are in cursors, so a transaction enrols no partition for them",
+		`^DescribeTransactions .*/Topics:__consumer_offsets kafka=present`),
+	accept("the offsets of an aborted transaction create no group",
+		`^DeleteGroups v2 \(aborted\) \S+ kafka=0 logd=69$`),
 	accept("logd has no empty cleanup.policy, and no group with an empty id"),
 }
 
