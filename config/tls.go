@@ -40,11 +40,3 @@ func (v *validator) spiffeRoles(rules []string) {
 		v.add("spiffe_roles", "%v", err)
 	}
 }
-
-// ACL names the casbin files. Without a policy, the roles in certificates decide alone.
-type ACL struct {
-	// The casbin model. Empty: the built-in one.
-	Model string `hcl:"model,optional"`
-	// The casbin policy. Empty: none.
-	Policy string `hcl:"policy,optional"`
-}
