@@ -8,7 +8,9 @@ import (
 	"hash/crc32"
 	"hash/maphash"
 	"slices"
+	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -62,6 +64,44 @@ func TestJobsSurviveEveryCrash(t *testing.T) {
 	})
 }
 
+// A crash comes after the trim of a settled letter, and before the leader's sweep frees the letter's row. The recovered node
+// must still have that row, and its own first sweep must free it and change nothing else.
+func TestSweepResumesAfterACrash(t *testing.T) {
+	t.Parallel()
+	testutil.Bubble(t, func(t *testing.T) {
+		mem := memfs.NewRecording()
+		var left *memfs.FS
+		var unswept, swept string
+		withNode(t, mem, func(n *node) {
+			for _, call := range n.callsUntilLetterIsTrimmed() {
+				call()
+			}
+			left = mem.KillAt(mem.Ops())
+			unswept = n.describeJobs()
+			awaitSweep()
+			swept = n.describeJobs()
+		})
+		require.Contains(t, unswept, " 2 rows,")
+		require.Equal(t, strings.Replace(unswept, " 2 rows,", " 1 rows,", 1), swept)
+		withNode(t, left, func(n *node) {
+			require.Equal(t, unswept, n.describeJobs())
+			awaitSweep()
+			require.Equal(t, swept, n.describeJobs())
+		})
+	})
+}
+
+// nextSweep returns when a leader next sweeps its queues. A wait.Ticker follows the clock, not the start of its node.
+func nextSweep() time.Time {
+	return time.Now().Truncate(dispatch.SweepInterval).Add(dispatch.SweepInterval)
+}
+
+// awaitSweep advances virtual time to the next sweep, and returns when that has ended.
+func awaitSweep() {
+	<-time.After(time.Until(nextSweep()))
+	synctest.Wait()
+}
+
 // node is the leader of a cluster of one.
 type node struct {
 	*replica.Replica
@@ -69,8 +109,11 @@ type node struct {
 	receipts map[record.Offset]string
 }
 
+// withNode starts a node, and calls use once it leads. The node has not swept its queues by then, so it has the jobs of mem.
 func withNode(t *testing.T, mem *memfs.FS, use func(*node)) {
 	const id = "n1.00000001"
+	awaitSweep() // a node that starts at any other time may sweep right after its election
+	firstSweep := nextSweep()
 	r, err := replica.Open(replica.Config{
 		ID: id, FS: mem, Dir: "data", SegmentBytes: 1024, ZeroAheadBytes: 512, CheckpointEntries: 3, Heartbeat: 100 * time.Millisecond,
 		Logger: hclog.NewNullLogger(),
@@ -88,11 +131,20 @@ func withNode(t *testing.T, mem *memfs.FS, use func(*node)) {
 		require.NoError(t, r.Bootstrap(ctx, "5f0e0d0c-0b0a-4908-8706-050403020100", []string{id}))
 	}
 	require.Eventually(t, func() bool { return r.View().IsLeader }, time.Minute, 50*time.Millisecond)
+	require.True(t, time.Now().Before(firstSweep), "the election took so long that a sweep may have changed the jobs")
 	use(&node{r, t, map[record.Offset]string{}})
 }
 
 // queueCalls returns calls that each change the queue by one entry.
 func (n *node) queueCalls() []func() {
+	return append(n.callsUntilLetterIsTrimmed(),
+		awaitSweep, // the leader frees the row of the settled letter
+		func() { require.NoError(n.t, n.TrimTopic(n.t.Context(), mail.Topic, 0, 8)) }, // inside a batch; it frees segments
+	)
+}
+
+// callsUntilLetterIsTrimmed returns the first of queueCalls. They leave one leased job, and the row of a settled letter.
+func (n *node) callsUntilLetterIsTrimmed() []func() {
 	ctx, d := n.t.Context(), n.Consumers()
 	must := func(_ any, err error) { require.NoError(n.t, err) }
 	change := func(c dispatch.Change) { must(d.Change(ctx, dispatch.Caller{}, mail, c)) }
@@ -125,8 +177,6 @@ func (n *node) queueCalls() []func() {
 		func() { change(dispatch.Change{Op: entry.Rewind, Offset: new(record.Offset(9))}) }, // scheduled jobs would take a second entry
 		func() { n.receive(1) },
 		func() { must(nil, n.TrimTopic(ctx, mail.Topic+record.DeadSuffix, 0, 1)) },
-		func() { <-time.After(10 * time.Second) },                // the leader frees the row of the settled letter
-		func() { must(nil, n.TrimTopic(ctx, mail.Topic, 0, 8)) }, // inside a batch; it frees segments
 	}
 }
 
