@@ -28,6 +28,9 @@ type Topics struct {
 	CreationsPerMinute int `hcl:"creations_per_minute,optional" reload:"yes"`
 	// Up to 50 topics for which this node has the metrics logd_topic_*.
 	Metrics []string `hcl:"metrics,optional" reload:"yes"`
+	// Topics that no call may delete, trim or make keep less, like ["orders*"], where * matches any text. That includes
+	// their dead letters, and binds administrators too. Retention, topic blocks and erasures by key or offset still apply.
+	Protect []string `hcl:"protect,optional" reload:"yes"`
 }
 
 // Topic is a topic that the leader creates whenever it is missing: use the same blocks on all nodes.
@@ -77,6 +80,11 @@ func (v *validator) topics(t Topics, declared []Topic) {
 		v.topicName("topics.metrics", name)
 		if slices.Contains(t.Metrics[:i], name) {
 			v.add("topics.metrics", "%q is listed twice", name)
+		}
+	}
+	for _, pattern := range t.Protect {
+		if record.CheckBareTopic(strings.ReplaceAll(pattern, "*", "x")) != nil {
+			v.add("topics.protect", `%.140q matches no topic: write a name without a partition, like "orders", in which * matches any text`, pattern)
 		}
 	}
 	named := 0

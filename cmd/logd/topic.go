@@ -280,6 +280,9 @@ func (c topicCall) delete(ctx context.Context, args []string, ask bool) error {
 	if ask && t.GetAppendOnly() {
 		return apierr.AppendOnly{Topic: t.GetName()} // the leader would refuse after the question
 	}
+	if ask && t.GetProtected() {
+		return topiclist.ProtectedError(t.GetName(), "deleting it")
+	}
 	if ask {
 		warning := fmt.Sprintf("This deletes topic %s and its %d records permanently.%s", t.GetName(), t.GetNext()-t.GetLowest(), consumers.text())
 		if err := confirm(c.env, *c.format, warning, t.GetName()); err != nil {
@@ -316,6 +319,7 @@ type (
 		LastWrite time.Time `json:"last_write,omitzero"`
 		Indexing  bool      `json:"indexing,omitempty"`
 		Undecided uint64    `json:"undecided,omitempty"`
+		Protected bool      `json:"protected,omitempty"`
 		Cursors   uint32    `json:"cursors,omitempty"`
 		Queues    uint32    `json:"queues,omitempty"`
 		topicconfig.Properties
@@ -333,8 +337,8 @@ type (
 func newTopicJSON(t *logv1.Topic) *topicJSON {
 	s := &topicJSON{
 		Name: t.GetName(), ID: t.GetId(), Lowest: t.GetLowest(), Next: t.GetNext(), Pinned: t.GetPinnedJobs(), Indexing: t.GetIndexing(),
-		Undecided: t.GetUndecided(),
-		Bytes:     t.GetBytes(), Stored: cmp.Or(t.GetStoredBytes(), t.GetBytes()), Held: t.GetHeldBytes(), Properties: topicconfig.New(apiconf.FromTopic(t)),
+		Undecided: t.GetUndecided(), Protected: t.GetProtected(),
+		Bytes: t.GetBytes(), Stored: cmp.Or(t.GetStoredBytes(), t.GetBytes()), Held: t.GetHeldBytes(), Properties: topicconfig.New(apiconf.FromTopic(t)),
 		Cursors: t.GetCursors(), Queues: t.GetQueues(),
 	}
 	if t.GetAppendOnly() {
@@ -390,6 +394,9 @@ func writeTopic(w io.Writer, format cli.Format, title string, t *logv1.Topic, pa
 	settings := s.Facts()
 	if s.AppendOnly {
 		settings = append(settings, cli.Fact{Name: "Append Only", Value: fmt.Sprint("from offset ", t.GetAppendOnlyFrom())})
+	}
+	if s.Protected {
+		settings = append(settings, cli.Fact{Name: "Protected", Value: "by topics.protect"})
 	}
 	if s.Undecided > 0 {
 		settings = append(settings, cli.Fact{Name: "Waiting", Value: fmt.Sprintf("%d offsets, behind an open transaction; see 'logd transaction list'", s.Undecided)})

@@ -52,6 +52,9 @@ func (c topicCall) trim(ctx context.Context, args []string, before string, ask b
 	if err := cmp.Or(err, topiclist.CheckSingle(t)); err != nil {
 		return err
 	}
+	if t.GetProtected() {
+		return topiclist.ProtectedError(t.GetName(), "a trim") // the leader would refuse after the question
+	}
 	point, err := queuejobs.LocateInTopic(ctx, c.connect, t.GetName(), at)
 	if err != nil {
 		return err

@@ -84,6 +84,9 @@ func (c *Cluster) findInPartition(ctx context.Context, s Selection) (*partitionP
 			// Its trim would be refused only after the topics before it were emptied.
 			return nil, apierr.AppendOnly{Topic: t.name}
 		}
+		if s.All && t.info.GetProtected() {
+			return nil, topiclist.ProtectedError(t.name, "erasing all its records")
+		}
 	}
 	// An offset beyond the end is a mistake, except in a mirror's target, whose copy may have stopped earlier.
 	next := first.info.GetNext()

@@ -64,6 +64,7 @@ func (a *Agent) openServer() (err error) {
 		Readers:              a.readers,
 		DeclaredTopic:        a.policy.Topic,
 		DeclaredZeros:        a.policy.Zeros,
+		ProtectedTopics:      a.policy.Protected,
 		Promises:             a.joiner.Bootstrap,
 		Keyring:              a.keyring,
 		TLS:                  a.tls,

@@ -16,6 +16,7 @@ import (
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/authz"
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/server/internal/cluster"
 	"github.com/logd-io/logd/pkg/server/internal/commits"
 	"github.com/logd-io/logd/pkg/server/internal/consumers"
@@ -112,6 +113,8 @@ type Config struct {
 	// DeclaredZeros returns the properties that a topic's block sets to their zero values. The block leaves the other zeros of
 	// DeclaredTopic alone. Nil: there are none.
 	DeclaredZeros func(topic string) record.TopicFields
+	// ProtectedTopics returns the patterns of the topics that no call may empty. Nil: there are none.
+	ProtectedTopics func() entry.Patterns
 
 	// Addresses returns the host:port of a node's RPC listener, or "" if it is unknown.
 	Addresses func(id string) string
@@ -188,6 +191,9 @@ func (c *Config) setDefaults() {
 	}
 	if c.DeclaredTopic == nil {
 		c.DeclaredTopic = func(string) (record.TopicConfig, bool) { return record.TopicConfig{}, false }
+	}
+	if c.ProtectedTopics == nil {
+		c.ProtectedTopics = func() entry.Patterns { return nil }
 	}
 	if c.DeclaredZeros == nil {
 		c.DeclaredZeros = func(string) record.TopicFields { return 0 }

@@ -46,7 +46,7 @@ func routes(cfg *Config, streams *call.Supervisor, tracker *progress.Tracker, er
 	}
 	managing := &topics.Service{
 		Replica: rep, Catalog: catalog, Progress: tracker, DeclaredTopic: cfg.DeclaredTopic, DeclaredZeros: cfg.DeclaredZeros,
-		Retention: cfg.Retention, Clock: now,
+		Protected: cfg.ProtectedTopics, Retention: cfg.Retention, Clock: now,
 	}
 	backups := &backup.Service{View: rep.View, Catalog: catalog, Progress: tracker, Streams: streams}
 	mirrors := &mirror.Service{

@@ -118,6 +118,7 @@ func (w *world) createPartitions(t *topic, count int) {
 }
 
 func (w *world) noteKafkaSettings(first *topic, next record.TopicConfig, given pairs) {
+	w.checkKeepsAsMuch(first, next)
 	if !w.canHave(first, next) || slices.Contains(sorted(given), invalid) {
 		w.violation("not refused", "topic %s went from %v to %v by %v", first.name, first.config, next, given)
 	}

@@ -27,6 +27,11 @@ var protections = []protection{
 	{"append_only", func(w *world, t *topic) func() bool {
 		return w.guardRecord(t, change{"AppendOnly": true, "Keys": record.KeysHistory}, 2)
 	}},
+	{"protect", func(w *world, t *topic) func() bool {
+		isIntact := w.guardRecord(t, change{"RetainAge": longTime, "Keys": record.KeysHistory}, 2)
+		w.reload(w.byRole(), change{"Topics.Protect": []string{t.name}})
+		return isIntact
+	}},
 
 	{"history", func(w *world, t *topic) func() bool { return w.guardRecord(t, change{"Keys": record.KeysHistory}, 2) }},
 	{"newest", func(w *world, t *topic) func() bool { return w.guardRecord(t, change{"Keys": record.KeysNewest}, 1) }},

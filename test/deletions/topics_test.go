@@ -42,6 +42,7 @@ func (w *world) setTopic(t *topic, c change) {
 		if !w.canHave(t, next) || clearsInPassing {
 			w.violation("not refused", "topic %s with %d queues went from %v to %v", t.name, len(t.queues), t.config, next)
 		}
+		w.checkKeepsAsMuch(t, next)
 		w.countChanges("topic", t.config, next)
 		for _, p := range w.partitionsOf(t.base()) {
 			p.configure(next)

@@ -50,13 +50,16 @@ export function createView() {
     h('div.row', submit('Create')))];
 }
 
+const protectedCard = () => h('div.stack.card', h('h2', 'Protected'),
+  h('p', 'The setting topics.protect of the nodes names this topic. Nobody can delete it, trim it, or make it keep less.'));
+
 export function settingsView(view) {
   const {topic, path, signal} = view, base = baseOf(topic); // only a trim applies to one partition
   const load = async () => {
     const t = await describeTopic(base, signal);
     return h('div.columns',
       form('form.stack.card', (values, changes) => save({topic: base, path}, values, changes), settingsFields(t), h('div.row', submit('Save'))),
-      h('div.stack', appendOnlyCard(t), !t.append_only && [
+      h('div.stack', appendOnlyCard(t), t.protected && protectedCard(), !t.append_only && !t.protected && [
         form('form.stack.card', ({point}) => askToTrim(topic, point), h('h2', 'Trim'), pointField('Delete the records before'), h('div.row', submit('Trim…', 'danger'))),
         h('div.stack.card', h('h2', 'Delete'), h('p', 'Deletes the topic with its records, cursors and queues.'),
           h('div.row', danger('Delete topic…', act(() => askToDelete(base))))),

@@ -20,6 +20,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/catalog"
+	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/retention"
 )
 
@@ -68,6 +69,9 @@ func New(id string, cfg *config.Node, clock func() time.Time, log *events.Log, l
 
 // Settings returns the configuration that is in force.
 func (p *Policy) Settings() *config.Node { return p.current.Load().node }
+
+// Protected returns the patterns of topics.protect.
+func (p *Policy) Protected() entry.Patterns { return p.Settings().Topics.Protect }
 
 // Reload puts next in force. It must not change afterwards.
 func (p *Policy) Reload(next *config.Node) {

@@ -790,7 +790,9 @@ type Topic struct {
 	TombstonesAwaitRecord bool        `protobuf:"varint,23,opt,name=tombstones_await_record,json=tombstonesAwaitRecord,proto3" json:"tombstones_await_record,omitempty"`
 	Compression           Compression `protobuf:"varint,24,opt,name=compression,proto3,enum=log.v1.Compression" json:"compression,omitempty"`
 	// How many offsets before next wait for an open Kafka transaction. Transactions.List shows which.
-	Undecided     uint64 `protobuf:"varint,25,opt,name=undecided,proto3" json:"undecided,omitempty"`
+	Undecided uint64 `protobuf:"varint,25,opt,name=undecided,proto3" json:"undecided,omitempty"`
+	// The leader's `topics.protect` names the topic, so it refuses to delete it, to trim it, and to make it keep less.
+	Protected     bool `protobuf:"varint,26,opt,name=protected,proto3" json:"protected,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -998,6 +1000,13 @@ func (x *Topic) GetUndecided() uint64 {
 		return x.Undecided
 	}
 	return 0
+}
+
+func (x *Topic) GetProtected() bool {
+	if x != nil {
+		return x.Protected
+	}
+	return false
 }
 
 // TopicPreview says what retention by age would delete after a change, judging by the leader's
@@ -2252,7 +2261,7 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"\x06stable\x18\x06 \x01(\x04H\x01R\x06stable\x88\x01\x01B\n" +
 	"\n" +
 	"\b_at_timeB\t\n" +
-	"\a_stable\"\xe0\x06\n" +
+	"\a_stable\"\xfe\x06\n" +
 	"\x05Topic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x16\n" +
@@ -2285,7 +2294,8 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"\x16compaction_lag_seconds\x18\x16 \x01(\x04R\x14compactionLagSeconds\x126\n" +
 	"\x17tombstones_await_record\x18\x17 \x01(\bR\x15tombstonesAwaitRecord\x125\n" +
 	"\vcompression\x18\x18 \x01(\x0e2\x13.log.v1.CompressionR\vcompression\x12\x1c\n" +
-	"\tundecided\x18\x19 \x01(\x04R\tundecided\"\xb4\x01\n" +
+	"\tundecided\x18\x19 \x01(\x04R\tundecided\x12\x1c\n" +
+	"\tprotected\x18\x1a \x01(\bR\tprotected\"\xb4\x01\n" +
 	"\fTopicPreview\x12%\n" +
 	"\x0eretain_seconds\x18\x01 \x01(\x04R\rretainSeconds\x12\x18\n" +
 	"\arecords\x18\x02 \x01(\x04R\arecords\x12%\n" +

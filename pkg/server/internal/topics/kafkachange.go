@@ -187,6 +187,9 @@ func (c *kafkaChange) grow(ctx context.Context, t *catalog.Topic, req *nodev1.Ch
 func (c *kafkaChange) update(ctx context.Context, t *catalog.Topic, to kafkaconf.Topic) error {
 	fields := t.Config.Diff(to.Config)
 	err := cmp.Or(c.checkBlock(c.name, to.Config, fields), replica.CheckUpdate(&t.Topic, to.Config, fields), replica.CheckGrowth(c.Catalog, &t.Topic, to.Config))
+	if err == nil {
+		err = c.checkKeepsAsMuch(ctx, c.name, to.Config, fields)
+	}
 	switch {
 	case err != nil:
 		return err
@@ -213,6 +216,9 @@ func (c *kafkaChange) trim(ctx context.Context, first *catalog.Topic, req *nodev
 	at := slices.IndexFunc(rows, func(t catalog.Topic) bool { return t.Name == record.RowName(c.name, partition) })
 	if at < 0 || rows[0].ID != first.ID {
 		return kafkaerr.New(kerr.UnknownTopicOrPartition, "topic %q has no partition %d", c.name, partition)
+	}
+	if err := c.checkRemoval(ctx, c.name, "a trim"); err != nil {
+		return err
 	}
 	t := rows[at]
 	before := req.GetBefore()
@@ -241,6 +247,9 @@ func (c *kafkaChange) trim(ctx context.Context, first *catalog.Topic, req *nodev
 func (c *kafkaChange) delete(ctx context.Context, t *catalog.Topic) error {
 	if _, ok := c.DeclaredTopic(c.name); ok {
 		return declaredTopicError(c.name, "remove it")
+	}
+	if err := c.checkRemoval(ctx, c.name, "deleting it"); err != nil {
+		return err
 	}
 	if c.req.GetValidateOnly() {
 		return nil

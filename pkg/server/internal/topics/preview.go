@@ -28,7 +28,7 @@ func (s *Service) preview(ctx context.Context, req *logv1.SetTopicRequest) (*log
 	if fields := apiconf.TopicFields(req); fields != 0 {
 		return nil, apierr.Invalid{Field: "preview", Why: "it excludes other settings; move " + fields.String() + " into it"}
 	}
-	change, fields, err := s.parseChange(apiconf.Previewed(req))
+	change, fields, err := s.parseChange(ctx, apiconf.Previewed(req))
 	if err != nil {
 		return nil, err
 	}

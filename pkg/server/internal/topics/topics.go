@@ -46,6 +46,8 @@ type Service struct {
 	DeclaredTopic func(topic string) (c record.TopicConfig, ok bool)
 	// DeclaredZeros returns the properties that this block sets to their zero values.
 	DeclaredZeros func(topic string) record.TopicFields
+	// Protected returns this node's topics.protect.
+	Protected func() entry.Patterns
 	// Retention returns this node's settings for the cluster's retention.
 	Retention func() *nodev1.Retention
 	Clock     func() time.Time
@@ -97,7 +99,7 @@ func (s *Service) SetTopic(ctx context.Context, req *logv1.SetTopicRequest) (*lo
 	if req.GetPreview() != nil {
 		return s.preview(ctx, req)
 	}
-	config, fields, err := s.parseChange(req)
+	config, fields, err := s.parseChange(ctx, req)
 	switch {
 	case err != nil:
 	case fields == 0:
@@ -113,14 +115,17 @@ func (s *Service) SetTopic(ctx context.Context, req *logv1.SetTopicRequest) (*lo
 	return s.describeChanged(ctx, name)
 }
 
-// parseChange returns the settings of a request, and refuses those that a topic block would undo.
-func (s *Service) parseChange(req *logv1.SetTopicRequest) (record.TopicConfig, record.TopicFields, error) {
+// parseChange returns the settings of a request, and refuses those that a topic block would undo or that topics.protect rules out.
+func (s *Service) parseChange(ctx context.Context, req *logv1.SetTopicRequest) (record.TopicConfig, record.TopicFields, error) {
 	config, err := apiconf.FromRequest(req)
 	if err != nil {
 		return config, 0, err
 	}
 	fields := apiconf.TopicFields(req)
 	if err := s.checkBlock(req.GetTopic(), config, fields); err != nil {
+		return config, 0, err
+	}
+	if err := s.checkKeepsAsMuch(ctx, req.GetTopic(), config, fields); err != nil {
 		return config, 0, err
 	}
 	if fields&record.SetsAppendOnly != 0 && !config.AppendOnly {
@@ -148,6 +153,9 @@ func (s *Service) TrimTopic(ctx context.Context, req *logv1.TrimTopicRequest) (*
 	if err != nil {
 		return nil, err
 	}
+	if err := s.checkRemoval(ctx, name, "a trim"); err != nil {
+		return nil, err
+	}
 	by.Audit("topic", name, "before", req.GetBefore())
 	if err := s.Replica.TrimTopic(ctx, row, req.GetTopicId(), record.Offset(req.GetBefore())); err != nil {
 		return nil, err
@@ -168,6 +176,9 @@ func (s *Service) DeleteTopic(ctx context.Context, req *logv1.DeleteTopicRequest
 	}
 	if _, ok := s.DeclaredTopic(name); ok {
 		return nil, declaredTopicError(name, "remove it")
+	}
+	if err := s.checkRemoval(ctx, name, "deleting it"); err != nil {
+		return nil, err
 	}
 	by.Audit("topic", name)
 	if err := s.Replica.DeleteTopic(ctx, name, req.GetTopicId()); err != nil {
@@ -224,6 +235,6 @@ func (s *Service) describeTopic(t catalog.Topic) (*logv1.Topic, error) {
 		Name: t.Name, Id: t.ID, Lowest: uint64(e.Lowest), Next: uint64(t.Next), Undecided: uint64(t.Next - t.ReadEnd()),
 		Bytes: e.Bytes, StoredBytes: e.Stored, HeldBytes: e.Held, LastWrite: t.LastWrite,
 		PinnedJobs: s.Catalog.PinnedJobs(t), Indexing: s.Catalog.IsIndexing(&t), Cursors: uint32(cursors), Queues: uint32(queues),
-		AppendOnlyFrom: uint64(t.AppendOnlyFrom), TombstonesAwaitRecord: awaitsRecord,
+		AppendOnlyFrom: uint64(t.AppendOnlyFrom), TombstonesAwaitRecord: awaitsRecord, Protected: s.isProtected(t.Name),
 	}), nil
 }

@@ -52,7 +52,7 @@ func TestADescriptionOfATopicWaitsForTheRepairOfTheIndex(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			testutil.Bubble(t, func(t *testing.T) {
 				began := time.Now()
-				s := &Service{Catalog: catalog.New(corruptIndex{repaired: began.Add(tc.repair)})}
+				s := &Service{Catalog: catalog.New(corruptIndex{repaired: began.Add(tc.repair)}), Protected: func() entry.Patterns { return nil }}
 				s.Catalog.Load(m)
 				ctx, cancel := context.WithTimeout(t.Context(), tc.deadline)
 				defer cancel()
