@@ -41,6 +41,8 @@ func TestMistakesInTopics(t *testing.T) {
 		`topics { creations_per_minute = 0 }`:  "topics.creations_per_minute: 0 is out of range",
 		`topics { metrics = ["orders*"] }`:     `topics.metrics: "orders*" contains '*'`,
 		`topics { metrics = ["a", "b", "a"] }`: `"a" is listed twice`,
+		`topics { protect = ["orders:1"] }`:    `topics.protect: "orders:1" matches no topic`,
+		`topics { protect = ["a, b"] }`:        `topics.protect: "a, b" matches no topic`,
 		`topics { metrics = [` + many + `] }`:  "51 names: at most 50",
 		`topic "a:1" {}`:                       `name the block "a"`,
 		`topic "a" { partitions = 1001 }`:      "topic.a.partitions: 1001 is out of range",

@@ -28,13 +28,10 @@ func (t *topic) breaksProtection(c record.TopicConfig) bool {
 	return t.config.AppendOnly && isFirstOrShorter
 }
 
-// checkUnprotected follows a successful call that an append-only or a protected topic must refuse.
+// checkUnprotected follows a successful call that an append-only topic must refuse.
 func (w *world) checkUnprotected(t *topic) {
 	if t.config.AppendOnly {
 		w.violation("not refused", "topic %s is append-only", t.name)
-	}
-	if w.isProtected(t) {
-		w.violation("not refused", "topics.protect names topic %s", t.name)
 	}
 }
 

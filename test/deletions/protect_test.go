@@ -21,6 +21,14 @@ func (w *world) isProtected(t *topic) bool {
 	})
 }
 
+// checkRemovable follows a call that has deleted or trimmed a topic.
+func (w *world) checkRemovable(t *topic) {
+	w.checkUnprotected(t)
+	if w.isProtected(t) {
+		w.violation("not refused", "topics.protect names topic %s", t.name)
+	}
+}
+
 // checkKeepsAsMuch follows a call that has changed the settings of a topic.
 func (w *world) checkKeepsAsMuch(t *topic, next record.TopicConfig) {
 	now := t.config

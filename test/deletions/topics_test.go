@@ -58,7 +58,7 @@ func (w *world) deleteTopic(t *topic) {
 }
 
 func (w *world) noteDeletion(t *topic) {
-	w.checkUnprotected(t)
+	w.checkRemovable(t)
 	for _, p := range w.partitionsOf(t.base()) {
 		delete(w.topics, p.name)
 	}
@@ -126,7 +126,7 @@ func (w *world) noteTrim(t *topic, before uint64, c cause) {
 		w.violation("not refused", "a trim of %s passes the open record %d", t.name, t.stable())
 	}
 	if before > t.lowest {
-		w.checkUnprotected(t)
+		w.checkRemovable(t)
 	}
 	t.trim(before, c)
 }
