@@ -178,7 +178,10 @@ func (l *loader) assign(f field, value cty.Value) bool {
 	err := set(f.value, value)
 	var overflow *overflowError
 	if errors.As(err, &overflow) {
-		f.value.SetInt(overflow.nearest)
+		if f.value.Kind() == reflect.Pointer {
+			f.value.Set(reflect.New(f.value.Type().Elem()))
+		}
+		reflect.Indirect(f.value).SetInt(overflow.nearest)
 		at := l.origins[f.path]
 		at.overflow = overflow
 		l.origins[f.path] = at

@@ -53,6 +53,8 @@ type Node struct {
 	Limits Limits    `hcl:"limits,block"`
 	Admin  NodeAdmin `hcl:"admin,block"`
 
+	RateLimits []RateLimit `hcl:"rate_limit,block" reload:"yes"`
+
 	Topics   Topics  `hcl:"topics,block"`
 	Declared []Topic `hcl:"topic,block" reload:"yes"`
 

@@ -45,7 +45,8 @@ type Proxy struct {
 	Consume Consume `hcl:"consume,block"`
 	Session Session `hcl:"session,block"`
 
-	Limits ProxyLimits `hcl:"limits,block"`
+	Limits     ProxyLimits `hcl:"limits,block"`
+	RateLimits []RateLimit `hcl:"rate_limit,block" reload:"yes"`
 
 	// What GetServers returns: "proxy" (itself) or "cluster" (the nodes).
 	GetServers string `hcl:"get_servers,optional"`

@@ -49,6 +49,7 @@ func TestReference(t *testing.T) {
 	proxy.Discovery = []config.Discovery{{}} // so that its settings are listed
 	node.Register, proxy.Register = []config.Register{{}}, []config.Register{{}}
 	node.Declared = []config.Topic{{}}
+	node.RateLimits, proxy.RateLimits = []config.RateLimit{{}}, []config.RateLimit{{}}
 	r := &reference{t: t, docs: comments(t), described: map[reflect.Type]string{}, nodeLines: map[string]bool{}}
 	r.WriteString(strings.ReplaceAll(referenceHead, "~", "`"))
 	r.describe("logd", reflect.ValueOf(node))

@@ -40,7 +40,8 @@ type Serve struct {
 	Produce  Produce  `hcl:"produce,block"`
 	Session  Session  `hcl:"session,block"`
 	// Limits.Memory is for the whole process. The node and the proxy each get half.
-	Limits ProxyLimits `hcl:"limits,block"`
+	Limits     ProxyLimits `hcl:"limits,block"`
+	RateLimits []RateLimit `hcl:"rate_limit,block" reload:"yes"`
 
 	DrainDelay   time.Duration `hcl:"drain_delay,optional"`
 	DrainTimeout time.Duration `hcl:"drain_timeout,optional"`
@@ -223,6 +224,7 @@ func (c *Serve) Proxy() Proxy {
 	p.Produce = c.Produce
 	p.Session = c.Session
 	p.Limits = c.Limits
+	p.RateLimits = c.RateLimits
 	p.DrainDelay = c.DrainDelay
 	p.DrainTimeout = c.DrainTimeout
 	p.LogLevel = c.LogLevel

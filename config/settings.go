@@ -70,7 +70,7 @@ func formatValue(v reflect.Value) string {
 		if v.IsNil() {
 			return "null"
 		}
-		v = v.Elem()
+		return formatValue(v.Elem())
 	}
 	return fmt.Sprint(v.Interface())
 }

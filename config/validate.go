@@ -89,7 +89,8 @@ func (c *Node) Validate() error {
 	}
 	checkRange(v, "limits.send_timeout", c.Limits.SendTimeout, 100*time.Millisecond, time.Hour)
 	v.memory(c.Limits.Memory)
-	v.rates(c.Limits.ProduceRate, c.Limits.ConsumeRate, c.Limits.RequestRate)
+	v.rates("limits", c.Limits.ProduceRate, c.Limits.ConsumeRate, c.Limits.RequestRate)
+	v.rateLimits(c.RateLimits)
 	checkRange(v, "autopilot.dead_server_grace", c.Autopilot.DeadServerGrace, time.Second, 30*24*time.Hour)
 	checkRange(v, "autopilot.min_quorum", c.Autopilot.MinQuorum, 1, 99)
 	v.topics(c.Topics, c.Declared)
@@ -144,7 +145,8 @@ func (c *Proxy) Validate() error {
 		checkRange(v, "limits.stall_timeout", c.Limits.StallTimeout, time.Second, 365*24*time.Hour)
 	}
 	v.memory(c.Limits.Memory)
-	v.rates(c.Limits.ProduceRate, c.Limits.ConsumeRate, c.Limits.RequestRate)
+	v.rates("limits", c.Limits.ProduceRate, c.Limits.ConsumeRate, c.Limits.RequestRate)
+	v.rateLimits(c.RateLimits)
 	v.oneOf("get_servers", c.GetServers, "proxy", "cluster")
 	if !syntax.IsVisible(c.Principal) {
 		v.add("principal", "%q: only printable ASCII without spaces", c.Principal)
@@ -155,22 +157,6 @@ func (c *Proxy) Validate() error {
 	v.logging(c.LogLevel, c.LogFormat)
 	v.texts(reflect.ValueOf(c).Elem())
 	return v.err()
-}
-
-// rates checks the rate limits. A byte rate must allow one record of the maximum size per second, since a client that
-// had to wait longer for a record would seem dead.
-func (v *validator) rates(produce, consume Size, requests int) {
-	for _, rate := range []struct {
-		path  string
-		value Size
-	}{{"limits.produce_rate", produce}, {"limits.consume_rate", consume}} {
-		if rate.value != 0 {
-			checkRange(v, rate.path, rate.value, MiB, 1024*GiB)
-		}
-	}
-	if requests != 0 {
-		checkRange(v, "limits.request_rate", requests, 10, 10_000_000)
-	}
 }
 
 func (v *validator) required(path, value string) bool {

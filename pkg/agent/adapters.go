@@ -83,6 +83,11 @@ func announceInterval(configured time.Duration) time.Duration {
 	return configured
 }
 
-func rates(c config.Limits) throttle.Rates {
-	return throttle.Rates{Produce: int64(c.ProduceRate), Consume: int64(c.ConsumeRate), Requests: c.RequestRate}
+func rates(c *config.Node) throttle.Rates {
+	r := throttle.Rates{Produce: int64(c.Limits.ProduceRate), Consume: int64(c.Limits.ConsumeRate), Requests: c.Limits.RequestRate}
+	for _, b := range c.RateLimits {
+		o := throttle.Override{Pattern: b.Principal, Produce: (*int64)(b.ProduceRate), Consume: (*int64)(b.ConsumeRate), Requests: b.RequestRate}
+		r.Overrides = append(r.Overrides, o)
+	}
+	return r
 }

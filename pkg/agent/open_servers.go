@@ -82,7 +82,7 @@ func (a *Agent) openServer() (err error) {
 		HandshakeTimeout:     a.cfg.Limits.HandshakeTimeout,
 		ConnectionAge:        a.cfg.Limits.ConnectionAge,
 		SendTimeout:          a.cfg.Limits.SendTimeout,
-		Rates:                rates(a.cfg.Limits),
+		Rates:                rates(&a.cfg),
 		Clock:                a.deps.Clock,
 		Guarded:              a.replica.Clock(),
 		Tracing:              a.deps.Tracing,

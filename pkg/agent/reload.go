@@ -36,7 +36,7 @@ func (a *Agent) reload(load func() (config.Node, error)) (result telemetry.Reloa
 		}
 		a.policy.Reload(&next)
 		a.replica.Consumers().AllowImplicitQueues(next.Queues.IsImplicit())
-		a.server.SetRates(rates(next.Limits))
+		a.server.SetRates(rates(&next))
 	}))
 	return result, err
 }

@@ -338,7 +338,7 @@ func (p *Proxy) buildServer(down *tlsconf.Source, sidecar string, reg prometheus
 	}
 	principalOf := principalFunc(sidecar)
 	rateLimiter, err := throttle.New(throttle.Config{
-		Rates: rates(p.cfg.Limits), Namespace: "logproxy", Logger: p.log, Registerer: reg,
+		Rates: rates(&p.cfg), Namespace: "logproxy", Logger: p.log, Registerer: reg,
 	})
 	if err != nil {
 		return err

@@ -26,7 +26,7 @@ func (p *Proxy) Reload(load func() (config.Proxy, error)) (changed []string, err
 		p.live = next
 		changed = live
 		p.log.SetLevel(hclog.LevelFromString(next.LogLevel))
-		p.bounds.calls.rates.Set(rates(next.Limits))
+		p.bounds.calls.rates.Set(rates(&next))
 		if p.gossip != nil {
 			p.gossip.SetRetryJoin(next.Gossip.RetryJoin)
 		}
@@ -34,6 +34,11 @@ func (p *Proxy) Reload(load func() (config.Proxy, error)) (changed []string, err
 	return changed, err
 }
 
-func rates(c config.ProxyLimits) throttle.Rates {
-	return throttle.Rates{Produce: int64(c.ProduceRate), Consume: int64(c.ConsumeRate), Requests: c.RequestRate}
+func rates(c *config.Proxy) throttle.Rates {
+	r := throttle.Rates{Produce: int64(c.Limits.ProduceRate), Consume: int64(c.Limits.ConsumeRate), Requests: c.Limits.RequestRate}
+	for _, b := range c.RateLimits {
+		o := throttle.Override{Pattern: b.Principal, Produce: (*int64)(b.ProduceRate), Consume: (*int64)(b.ConsumeRate), Requests: b.RequestRate}
+		r.Overrides = append(r.Overrides, o)
+	}
+	return r
 }

@@ -75,6 +75,7 @@ var (
 		"RequestIDs.Max": {1}, "RequestIDs.Age": {2 * time.Minute},
 		"Transactions.MaxTimeout": {2 * time.Hour},
 		"Limits.ProduceRate":      {1 << 20}, "Limits.ConsumeRate": {1 << 20}, "Limits.RequestRate": {10},
+		"RateLimits":          {[]config.RateLimit{{Principal: "*", RequestRate: new(10)}}},
 		"LogLevel":            {"warn"},
 		"Retain.TrustClock":   {true}, // it matters only in idleWeek
 		"Raft.KeepSlowLeader": {true},

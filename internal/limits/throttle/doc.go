@@ -9,7 +9,7 @@
 // message always fits.
 //
 // Invariant: the memory for principals is bounded. A principal is forgotten only when it is idle and its token buckets
-// are full. If there are too many principals, the new ones share one account.
+// are full. If there are too many principals, the new ones share one account for each pattern.
 //
 // The rates can be changed at any time. Without rates, a *Throttle costs one atomic load, and a
 // nil one a comparison.

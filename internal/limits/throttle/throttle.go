@@ -3,6 +3,7 @@ package throttle
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -28,13 +29,6 @@ const (
 	// minRetryAfter is the shortest time after which a client may try again.
 	minRetryAfter = 10 * time.Millisecond
 )
-
-// Rates are the limits per second for one principal. 0 means no limit.
-type Rates struct {
-	Produce  int64 // bytes
-	Consume  int64 // bytes
-	Requests int   // calls, new streams, and messages on streams
-}
 
 // Config is what New needs.
 type Config struct {
@@ -63,19 +57,20 @@ type Throttle struct {
 
 	mu         sync.Mutex
 	accounts   map[string]*account // at most maxAccounts; guarded by mu
-	overflow   *account            // shared by the principals above maxAccounts; guarded by mu, nil before the first
+	overflow   map[scope]*account  // shared by the principals above maxAccounts that have the same rule; guarded by mu
 	lastSweep  time.Time           // guarded by mu
 	lastLogged time.Time           // when the log last named a principal; guarded by mu
 }
 
 // rateSet holds the rates that are in force until the next Set.
 type rateSet struct {
-	Rates
+	rules      rules
 	superseded chan struct{} // closed when Set replaces these rates, so that waiting calls check again
 }
 
 // account is the state of one principal under one set of rates. A bucket is nil if there is no limit.
 type account struct {
+	rule                       rule
 	produce, consume, requests *bucket
 	superseded                 <-chan struct{} // the channel of the account's rateSet
 
@@ -85,7 +80,7 @@ type account struct {
 
 // New returns a Throttle.
 func New(cfg Config) (*Throttle, error) {
-	t := &Throttle{logger: cfg.Logger, accounts: make(map[string]*account)}
+	t := &Throttle{logger: cfg.Logger, accounts: make(map[string]*account), overflow: make(map[scope]*account)}
 	if t.logger == nil {
 		t.logger = hclog.NewNullLogger()
 	}
@@ -94,51 +89,55 @@ func New(cfg Config) (*Throttle, error) {
 	return t, t.metrics.register(cfg.Registerer)
 }
 
-// Set changes the rates. If a rate stays the same, its earlier use still counts. If it changes,
-// it starts anew for every principal, and streams that wait for it check again.
+// Set changes the rates. If a principal's rate stays the same, its earlier use still counts. If it changes,
+// it starts anew, and streams that wait for it check again.
 func (t *Throttle) Set(r Rates) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	previous := t.current.Load()
-	if t.rates() == r {
+	next := &rateSet{rules: rulesOf(r), superseded: make(chan struct{})}
+	if previous != nil && slices.Equal(previous.rules, next.rules) {
 		return
 	}
-	if r == (Rates{}) {
+	if next.rules == nil {
 		t.current.Store(nil)
 		clear(t.accounts)
-		t.overflow = nil
+		clear(t.overflow)
 	} else {
-		next := &rateSet{Rates: r, superseded: make(chan struct{})}
 		t.current.Store(next)
 		for name, a := range t.accounts {
-			t.accounts[name] = next.account(previous, a)
+			t.accounts[name] = next.account(next.rules.find(name), a)
 		}
-		if t.overflow != nil {
-			t.overflow = next.account(previous, t.overflow)
+		shared := make(map[scope]*account)
+		for _, r := range next.rules {
+			if a := t.overflow[r.scope]; a != nil && shared[r.scope] == nil {
+				shared[r.scope] = next.account(r, a)
+			}
 		}
+		t.overflow = shared
 	}
 	if previous != nil {
 		close(previous.superseded)
 	}
 }
 
-// rates returns the current rates, or the zero Rates if there are none.
-func (t *Throttle) rates() (r Rates) {
+// ruleOf returns the current rates of a principal, or the zero rule if there are none.
+func (t *Throttle) ruleOf(principal string) (r rule) {
 	if t == nil {
 		return r
 	}
 	if current := t.current.Load(); current != nil {
-		return current.Rates
+		return current.rules.find(principal)
 	}
 	return r
 }
 
-// hasReadLimit returns whether reads are limited.
-func (t *Throttle) hasReadLimit() bool { return t.rates().Consume != 0 }
+// hasReadLimit returns whether a principal's reads are limited.
+func (t *Throttle) hasReadLimit(principal string) bool { return t.ruleOf(principal).consume != 0 }
 
 // Call counts a call or a new stream. It returns an *Error if that is above the rate.
 func (t *Throttle) Call(principal string) error {
-	if t.rates().Requests == 0 {
+	if t.ruleOf(principal).requests == 0 {
 		return nil
 	}
 	return t.take(principal, t.accountOf(principal).requests, 1, requests)
@@ -146,7 +145,7 @@ func (t *Throttle) Call(principal string) error {
 
 // Produce counts n bytes that came with a call. It returns an *Error if that is above the rate.
 func (t *Throttle) Produce(principal string, n int) error {
-	if t.rates().Produce == 0 {
+	if t.ruleOf(principal).produce == 0 {
 		return nil
 	}
 	return t.take(principal, t.accountOf(principal).produce, n, produce)
@@ -158,13 +157,13 @@ func (t *Throttle) Produce(principal string, n int) error {
 // *Error; if ctx ends, it returns the cause. In both cases the message does not count against the rate that it waited
 // for.
 func (t *Throttle) Message(ctx context.Context, principal string, n int, maxWait time.Duration) error {
-	r := t.rates()
-	if r.Requests != 0 {
+	r := t.ruleOf(principal)
+	if r.requests != 0 {
 		if err := t.wait(ctx, principal, 1, maxWait, requests); err != nil {
 			return err
 		}
 	}
-	if r.Produce == 0 {
+	if r.produce == 0 {
 		return nil
 	}
 	if err := t.wait(ctx, principal, min(n, minBurstBytes), maxWait, produce); err != nil {
@@ -177,7 +176,7 @@ func (t *Throttle) Message(ctx context.Context, principal string, n int, maxWait
 // WaitProduce blocks until the principal's earlier writes are within its rate. If that would take longer than maxWait,
 // it returns an *Error; 0 means no limit. It is for writes whose size is known only once they are in memory.
 func (t *Throttle) WaitProduce(ctx context.Context, principal string, maxWait time.Duration) error {
-	if t.rates().Produce == 0 {
+	if t.ruleOf(principal).produce == 0 {
 		return nil
 	}
 	return t.wait(ctx, principal, 0, maxWait, produce)
@@ -185,7 +184,7 @@ func (t *Throttle) WaitProduce(ctx context.Context, principal string, maxWait ti
 
 // ChargeProduced counts n bytes that the principal has written, however deep into debt that leads.
 func (t *Throttle) ChargeProduced(principal string, n int) {
-	if n <= 0 || t.rates().Produce == 0 {
+	if n <= 0 || t.ruleOf(principal).produce == 0 {
 		return
 	}
 	if b := t.accountOf(principal).produce; b != nil {
@@ -228,7 +227,7 @@ func (t *Throttle) ChargeStreamed(principal string, n int) {
 
 // readBucket returns the principal's bucket for reading, or nil if there is no limit.
 func (t *Throttle) readBucket(principal string) *bucket {
-	if !t.hasReadLimit() {
+	if !t.hasReadLimit(principal) {
 		return nil
 	}
 	return t.accountOf(principal).consume
@@ -237,11 +236,11 @@ func (t *Throttle) readBucket(principal string) *bucket {
 // WaitRead blocks a stream until the principal may read, but no longer than maxWait; 0 means no limit. It returns
 // whether the principal may read then.
 func (t *Throttle) WaitRead(ctx context.Context, principal string, maxWait time.Duration) (may bool, err error) {
-	if !t.hasReadLimit() {
+	if !t.hasReadLimit(principal) {
 		return true, nil
 	}
 	start := time.Now()
-	for t.hasReadLimit() {
+	for t.hasReadLimit(principal) {
 		a := t.accountOf(principal)
 		if a.consume == nil {
 			break
@@ -360,13 +359,14 @@ func (t *Throttle) accountOf(principal string) *account {
 	switch {
 	case a != nil:
 	case len(t.accounts) < maxAccounts:
-		a = current.account(nil, nil)
+		a = current.account(current.rules.find(principal), nil)
 		t.accounts[principal] = a
 	default:
-		if t.overflow == nil {
-			t.overflow = current.account(nil, nil)
+		r := current.rules.find(principal)
+		if t.overflow[r.scope] == nil {
+			t.overflow[r.scope] = current.account(r, nil)
 		}
-		a = t.overflow
+		a = t.overflow[r.scope]
 	}
 	a.lastUsed = now
 	return a
@@ -394,18 +394,16 @@ func (t *Throttle) len() int {
 	return len(t.accounts)
 }
 
-// account returns a principal's account under the rates in r. oldAccount is the principal's account under oldRates.
-// Both arguments are nil for a new principal.
-func (r *rateSet) account(oldRates *rateSet, oldAccount *account) *account {
-	if oldAccount == nil {
-		oldRates = &rateSet{}
-		oldAccount = &account{}
+// account returns an account with the rates of a rule of s. old is the previous account of the same principal, or nil.
+func (s *rateSet) account(r rule, old *account) *account {
+	if old == nil {
+		old = &account{}
 	}
 	return &account{
-		superseded: r.superseded, lastUsed: oldAccount.lastUsed, lastLogged: oldAccount.lastLogged,
-		produce:  bucketFor(r.Produce, oldRates.Produce, oldAccount.produce, minBurstBytes),
-		consume:  bucketFor(r.Consume, oldRates.Consume, oldAccount.consume, minBurstBytes),
-		requests: bucketFor(r.Requests, oldRates.Requests, oldAccount.requests, 0),
+		rule: r, superseded: s.superseded, lastUsed: old.lastUsed, lastLogged: old.lastLogged,
+		produce:  bucketFor(r.produce, old.rule.produce, old.produce, minBurstBytes),
+		consume:  bucketFor(r.consume, old.rule.consume, old.consume, minBurstBytes),
+		requests: bucketFor(r.requests, old.rule.requests, old.requests, 0),
 	}
 }
 
