@@ -44,6 +44,10 @@ type Node struct {
 	// are refused.
 	SPIFFERoles []string `hcl:"spiffe_roles,optional"`
 
+	// A file of revoked keys and principals, whose connections and calls end: docs/ops/teams.md. Read again when it changes.
+	// Empty: none.
+	RevokedFile string `hcl:"revoked_file,optional"`
+
 	TLS    TLS       `hcl:"tls,block"`
 	ACL    ACL       `hcl:"acl,block"`
 	Raft   Raft      `hcl:"raft,block"`

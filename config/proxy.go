@@ -24,6 +24,10 @@ type Proxy struct {
 	// ids are refused.
 	SPIFFERoles []string `hcl:"spiffe_roles,optional"`
 
+	// A file of revoked keys and principals, whose connections and calls end: docs/ops/teams.md. Read again when it changes.
+	// Empty: none.
+	RevokedFile string `hcl:"revoked_file,optional"`
+
 	// The proxy's availability zone, like "eu-west-1a". Reads prefer healthy followers with the same zone, which
 	// saves traffic between zones. Empty: reads go to all followers.
 	Zone string `hcl:"zone,optional"`

@@ -22,6 +22,8 @@ type Serve struct {
 	BindAddr string `hcl:"bind_addr,optional"`
 	Ports    Ports  `hcl:"ports,block"`
 
+	RevokedFile string `hcl:"revoked_file,optional"`
+
 	ACL      ACL       `hcl:"acl,block"`
 	Log      Log       `hcl:"log,block"`
 	Retain   Retain    `hcl:"retain,block"`
@@ -221,6 +223,7 @@ func (c *Serve) Proxy() Proxy {
 	p := DefaultProxy()
 	p.Listener = c.Listener
 	p.Kafka = c.Kafka
+	p.RevokedFile = c.RevokedFile
 	p.Produce = c.Produce
 	p.Session = c.Session
 	p.Limits = c.Limits

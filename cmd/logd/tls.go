@@ -13,6 +13,7 @@ import (
 
 	"github.com/logd-io/logd/cmd/internal/provision"
 	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/net/revoked"
 	"github.com/logd-io/logd/pkg/tlsconf"
 	"github.com/logd-io/logd/pkg/vfs"
 )
@@ -170,6 +171,7 @@ type certJSON struct {
 	Subject        string    `json:"subject"`
 	Issuer         string    `json:"issuer"`
 	Serial         string    `json:"serial"`
+	KeyHash        string    `json:"key_sha256,omitempty"` // for revoked_file; a CA has none
 	Cluster        string    `json:"cluster"`
 	Role           string    `json:"role,omitempty"`
 	Name           string    `json:"name,omitempty"`
@@ -190,7 +192,7 @@ func tlsShowCommand() cli.Command {
 		Long: `Shows each certificate in a PEM file: its holder, cluster and role, how long it is valid, and
 what it can be used for. If peers would refuse it, the command shows why. With -ca, it also
 checks the certificate against the CAs of the peers. It exits with 1 if a certificate has a
-problem.`,
+problem. To revoke a certificate, put its Key SHA-256 into the revoked_file of nodes and proxies.`,
 		Examples: "tls show -ca ca.pem node1.pem",
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			ca := fs.String("ca", "", "`file` with the CAs of the peers. Default: not checked")
@@ -254,6 +256,7 @@ func newCertJSON(r tlsconf.Report, now time.Time) certJSON {
 		s.Uses = append(s.Uses, "sign certificates; each process that should trust them needs this CA in its ca_file")
 		return s
 	}
+	s.KeyHash = revoked.KeyOf(c).String()
 	s.Uses = append(s.Uses, r.Identity.Role.Uses()...)
 	return s
 }
@@ -274,6 +277,7 @@ func (s certJSON) write(w io.Writer, checked bool, now time.Time) error {
 	line("IP addresses", strings.Join(s.IPs, ", "))
 	line("Issued by", s.Issuer)
 	line("Serial number", s.Serial)
+	line("Key SHA-256", s.KeyHash)
 	line("Valid from", s.NotBefore.Format(time.RFC3339))
 	until := s.NotAfter.Format(time.RFC3339) + " (" + tlsconf.TimeLeft(s.NotAfter, now) + ")"
 	if s.IsExpiringSoon {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/net/dial"
+	"github.com/logd-io/logd/internal/net/revoked"
 	"github.com/logd-io/logd/internal/observe/adminpage"
 	"github.com/logd-io/logd/internal/observe/events"
 	"github.com/logd-io/logd/internal/settings/reload"
@@ -82,9 +83,10 @@ type Agent struct {
 	id     string
 	addrs  Addrs
 
-	tls   *tlsconf.Source
-	certs *certwatch.Watcher // reloads tls
-	authz *authz.Authorizer
+	tls     *tlsconf.Source
+	certs   *certwatch.Watcher // reloads tls
+	authz   *authz.Authorizer
+	revoked *revoked.File // nil without revoked_file
 
 	dir      *nodedir.Dir
 	book     *nodedir.AddressBook
@@ -139,7 +141,7 @@ func Open(cfg config.Node, deps Deps) (_ *Agent, err error) {
 		}
 	}()
 	for _, step := range []func() error{
-		a.openCertificate, a.openBucket, a.openDir, a.openIdentity, a.openACL, a.openPeers, a.openListener, a.openReplica,
+		a.openCertificate, a.openBucket, a.openDir, a.openIdentity, a.openACL, a.openRevoked, a.openPeers, a.openListener, a.openReplica,
 		a.openMembership, a.openCluster, a.openMonitor, a.openServer, a.openRegister, a.openAdmin, a.openReload,
 	} {
 		if err := step(); err != nil {
@@ -207,6 +209,14 @@ func (a *Agent) openACL() (err error) {
 		return fmt.Errorf("acl: %w", err)
 	}
 	return nil
+}
+
+func (a *Agent) openRevoked() (err error) {
+	a.revoked, err = revoked.Open(revoked.Config{
+		Path: a.cfg.RevokedFile, Program: "logd", Logger: a.logger.Named("acl"), Registerer: a.deps.Registry,
+	})
+	a.revoked.Enforce(a.tls)
+	return err
 }
 
 // listenerCloser reports no error if the server has closed the listener already.

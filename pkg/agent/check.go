@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/internal/net/revoked"
 	"github.com/logd-io/logd/internal/settings/named"
 	"github.com/logd-io/logd/pkg/authz"
 	"github.com/logd-io/logd/pkg/registrar"
@@ -27,6 +28,11 @@ func Check(cfg config.Node) error {
 				setting = "acl.model"
 			}
 			found = append(found, config.Finding{Path: setting, Err: err})
+		}
+	}
+	if cfg.RevokedFile != "" {
+		if _, err := revoked.Read(cfg.RevokedFile); err != nil {
+			found = append(found, config.Finding{Path: "revoked_file", Err: err})
 		}
 	}
 	_, ofBucket := nodeBucket(&cfg, nil)

@@ -25,7 +25,7 @@ func (a *Agent) openPeers() (err error) {
 		return err
 	}
 	a.closers.push(a.names)
-	a.peers, err = peer.New(peer.Config{ID: a.id, TLS: a.tls, Names: a.names, Tracing: a.deps.Tracing, Registerer: a.deps.Registry})
+	a.peers, err = peer.New(peer.Config{ID: a.id, TLS: a.tls, Revoked: a.revoked, Names: a.names, Tracing: a.deps.Tracing, Registerer: a.deps.Registry})
 	if err != nil {
 		return err
 	}

@@ -69,6 +69,7 @@ func (a *Agent) openServer() (err error) {
 		Keyring:              a.keyring,
 		TLS:                  a.tls,
 		Authz:                a.authz,
+		Revoked:              a.revoked,
 		Addresses:            a.book.Address,
 		ReadIndex:            a.leader.ReadPoint,
 		Autopilot:            func() *nodev1.Autopilot { return autopilotState(a.autopilot.State()) },

@@ -26,7 +26,7 @@ func (a *Agent) reload(load func() (config.Node, error)) (result telemetry.Reloa
 	// Two reloads at once could leave the settings of one in force with the rates of the other.
 	a.reloading.Lock()
 	defer a.reloading.Unlock()
-	err = a.reloader.All(a.certs, a.authz, reload.Settings(load, a.policy.Settings().Changed, func(next config.Node, live []string) {
+	err = a.reloader.All(a.certs, a.authz, a.revoked, reload.Settings(load, a.policy.Settings().Changed, func(next config.Node, live []string) {
 		a.logger.SetLevel(hclog.LevelFromString(next.LogLevel))
 		// Count before the policy changes. Afterwards there is no difference to find, and the records may be gone.
 		result = telemetry.ReloadResult{Changed: live, Warnings: a.policy.WarnOfLosses(&next)}

@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/internal/net/revoked"
 	"github.com/logd-io/logd/internal/settings/named"
 	"github.com/logd-io/logd/pkg/proxy/tokens"
 	"github.com/logd-io/logd/pkg/registrar"
@@ -15,6 +16,11 @@ func Check(cfg config.Proxy) error {
 	if cfg.Listener.TokenFile != "" {
 		if _, err := tokens.Open(cfg.Listener.TokenFile); err != nil {
 			findings = append(findings, config.Finding{Path: "listener.token_file", Err: err})
+		}
+	}
+	if cfg.RevokedFile != "" {
+		if _, err := revoked.Read(cfg.RevokedFile); err != nil {
+			findings = append(findings, config.Finding{Path: "revoked_file", Err: err})
 		}
 	}
 	if cfg.HasGossip() {

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -11,6 +12,7 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"github.com/logd-io/logd/internal/net/netlimit"
+	"github.com/logd-io/logd/internal/net/revoked"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
@@ -37,6 +39,9 @@ type protocolDetector struct {
 	tokens  bool            // clients need no certificate
 	streams int             // limit of concurrent streams on an HTTP/2 connection of the HTTP API
 
+	// track is called after a TLS handshake. An error refuses the connection.
+	track func(tls.ConnectionState) error
+
 	kafkaRemedy string // for the log, if a Kafka client connects
 }
 
@@ -53,6 +58,12 @@ func (p *Proxy) newProtocolDetector(source *tlsconf.Source) protocolDetector {
 	default:
 		g.tls = p.newClientTLS(source.Server([]string{tlsconf.ALPNgRPC}, tlsconf.RoleClient, tlsconf.RoleAdmin))
 	}
+	return g
+}
+
+// forConn returns the detector for one connection, which closes when its client's certificate is revoked.
+func (g protocolDetector) forConn(raw net.Conn, revocations *revoked.File) protocolDetector {
+	g.track = func(state tls.ConnectionState) error { return revocations.TrackAccepted(raw, g.source, state) }
 	return g
 }
 
@@ -109,6 +120,9 @@ func (g protocolDetector) handshakeTLS(raw net.Conn) (net.Conn, credentials.Auth
 		return nil, nil, err
 	}
 	state := secure.ConnectionState()
+	if err := g.track(state); err != nil {
+		return nil, nil, err
+	}
 	id, _ := g.source.Peer(state) // empty without a certificate
 	info := &grpcClient{certName: id.Name}
 	if !g.http || !tlsconf.IsHTTPClient(hello) {

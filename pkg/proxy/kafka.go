@@ -103,6 +103,9 @@ func (p *Proxy) kafkaHandshake(source *tlsconf.Source) func(net.Conn) (net.Conn,
 			failures.failed(raw.RemoteAddr(), err)
 			return nil, nil, err
 		}
+		if err := p.revoked.TrackAccepted(raw, source, secure.ConnectionState()); err != nil {
+			return nil, nil, err
+		}
 		id, _ := source.Peer(secure.ConnectionState()) // empty without a certificate
 		return names.attach(secure), callersOf(raw, id.Name), nil
 	}

@@ -26,6 +26,7 @@ import (
 	"github.com/logd-io/logd/internal/limits/throttle"
 	"github.com/logd-io/logd/internal/net/dial"
 	"github.com/logd-io/logd/internal/net/lookup"
+	"github.com/logd-io/logd/internal/net/revoked"
 	"github.com/logd-io/logd/internal/observe/adminpage"
 	"github.com/logd-io/logd/internal/observe/events"
 	"github.com/logd-io/logd/internal/rpc/rpcserver"
@@ -111,6 +112,7 @@ type Proxy struct {
 	peers      peerCerts
 	startTime  time.Time
 	tlsSources []*tlsconf.Source // upstream.tls, and listener.tls if there is one
+	revoked    *revoked.File     // nil without revoked_file
 
 	formerClusterID atomic.Pointer[string] // see formerCluster
 
@@ -157,6 +159,13 @@ func Open(cfg config.Proxy, deps Deps) (_ *Proxy, err error) {
 	if err != nil {
 		return nil, err
 	}
+	p.revoked, err = revoked.Open(revoked.Config{Path: cfg.RevokedFile, Program: "logproxy", Logger: p.log, Registerer: reg})
+	if err != nil {
+		return nil, err
+	}
+	for _, source := range p.tlsSources {
+		p.revoked.Enforce(source)
+	}
 	if cfg.Listener.TokenFile != "" {
 		p.tokens, err = tokens.Open(cfg.Listener.TokenFile)
 		if err != nil {
@@ -192,7 +201,7 @@ func Open(cfg config.Proxy, deps Deps) (_ *Proxy, err error) {
 	p.pool = upstream.New(upstream.Config{
 		DialOptions: append(calls.DialOptions(), p.tracing.DialOptions()...), Dial: p.names.DialContext,
 		Credentials: func(name string) credentials.TransportCredentials {
-			return credentials.NewTLS(p.peers.watch(name, up.Client(tlsconf.ALPNgRPC, tlsconf.RoleStorage, name)))
+			return p.revoked.Credentials(up, p.peers.watch(name, up.Client(tlsconf.ALPNgRPC, tlsconf.RoleStorage, name)))
 		},
 		Failed: func(id, addr string, err error) {
 			p.log.Warn("the proxy cannot connect to a node", "node", id, "addr", addr, "err", err)

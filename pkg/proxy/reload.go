@@ -15,7 +15,7 @@ func (p *Proxy) Reload(load func() (config.Proxy, error)) (changed []string, err
 	// A signal and the admin port can ask at once, and the older configuration must not be applied last.
 	p.reloading.Lock()
 	defer p.reloading.Unlock()
-	parts := make([]reload.Part, 0, len(p.certs)+1)
+	parts := []reload.Part{p.revoked}
 	for _, w := range p.certs {
 		parts = append(parts, w)
 	}

@@ -31,7 +31,7 @@ func (p *Proxy) Run(ctx context.Context) error {
 
 	// The parts that serve calls must outlive ctx, whose end only requests the stop.
 	base := context.WithoutCancel(ctx)
-	failed := make(chan error, 13+len(p.certs)+len(p.kafkaListeners)) // one from each part
+	failed := make(chan error, 14+len(p.certs)+len(p.kafkaListeners)) // one from each part
 	start := func(name string, run func(context.Context) error) part {
 		ctx, cancel := context.WithCancel(base)
 		w := part{cancel: cancel, done: make(chan struct{})}
@@ -61,7 +61,7 @@ func (p *Proxy) Run(ctx context.Context) error {
 	observer := start("observer", p.observer.run)
 	topics := start("topics", p.topics.Run)
 	registration := start("register", p.keepRegistered)
-	var watchers []part
+	watchers := []part{start("revocations", p.revoked.Run)}
 	for _, w := range p.certs {
 		watchers = append(watchers, start("certificates", w.Run))
 	}

@@ -146,7 +146,7 @@ func (p *Proxy) newServer(tls *tlsconf.Source, m *metrics, pass *passthrough) *r
 	return rpcserver.New(rpcserver.Config{
 		Services: table, Unknown: pass.handler(), Authenticate: p.authenticate,
 		Handshake: func(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
-			conn, info, err := handshakes.Admit(raw, detector.handshake)
+			conn, info, err := handshakes.Admit(raw, detector.forConn(raw, p.revoked).handshake)
 			if client, ok := errors.AsType[*httpHandoff](err); ok {
 				p.takeHTTP(raw.(*netlimit.Conn), client)
 				return nil, nil, rpcserver.ErrTaken

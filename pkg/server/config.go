@@ -12,6 +12,7 @@ import (
 	"github.com/logd-io/logd/internal/clock"
 	"github.com/logd-io/logd/internal/limits/throttle"
 	"github.com/logd-io/logd/internal/net/netlimit"
+	"github.com/logd-io/logd/internal/net/revoked"
 	"github.com/logd-io/logd/internal/settings/defaults"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/authz"
@@ -107,6 +108,7 @@ type Config struct {
 	Keyring  Keyring // nil: there is no gossip
 	TLS      *tlsconf.Source
 	Authz    *authz.Authorizer // nil: roles alone decide
+	Revoked  *revoked.File     // closes the connections of revoked certificates; may be nil
 	// DeclaredTopic returns the properties that this node's configuration sets for a topic. ok is false if the
 	// configuration has no block for that topic. Nil: there are no topic blocks.
 	DeclaredTopic func(topic string) (c record.TopicConfig, ok bool)

@@ -19,6 +19,7 @@ import (
 	"github.com/logd-io/logd/internal/net/bulktls"
 	"github.com/logd-io/logd/internal/net/linger"
 	"github.com/logd-io/logd/internal/net/netlimit"
+	"github.com/logd-io/logd/internal/net/revoked"
 	"github.com/logd-io/logd/internal/observe/series"
 	"github.com/logd-io/logd/internal/rpc/rpcserver"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
@@ -28,9 +29,10 @@ import (
 // serverCreds does the TLS handshake of the RPC port, under the deadline that the gRPC server has set. It passes the
 // connection to gRPC or Raft, depending on the negotiated protocol.
 type serverCreds struct {
-	tls    *tls.Config
-	source *tlsconf.Source // of tls
-	raft   func(conn net.Conn, name string)
+	tls     *tls.Config
+	source  *tlsconf.Source // of tls
+	revoked *revoked.File
+	raft    func(conn net.Conn, name string)
 
 	conns *connections
 	turns *netlimit.HandshakeLimiter // limits concurrent handshakes
@@ -43,7 +45,7 @@ func newServerCreds(cfg *Config, conns *connections) *serverCreds {
 	return &serverCreds{
 		tls: cfg.TLS.Server([]string{tlsconf.ALPNgRPC, tlsconf.ALPNRaft},
 			tlsconf.RoleStorage, tlsconf.RoleProxy, tlsconf.RoleClient, tlsconf.RoleAdmin),
-		source: cfg.TLS, raft: cfg.RaftConn, conns: conns, turns: netlimit.NewHandshakeLimiter(), logger: cfg.Logger,
+		source: cfg.TLS, revoked: cfg.Revoked, raft: cfg.RaftConn, conns: conns, turns: netlimit.NewHandshakeLimiter(), logger: cfg.Logger,
 	}
 }
 
@@ -102,6 +104,9 @@ func (sc *serverCreds) handshake(raw net.Conn) (net.Conn, peerInfo, error) {
 	state := conn.ConnectionState()
 	id, err := sc.source.Peer(state)
 	if err != nil {
+		return nil, peerInfo{}, err
+	}
+	if err := sc.revoked.TrackAccepted(raw, sc.source, state); err != nil {
 		return nil, peerInfo{}, err
 	}
 	dropCertificates(state)

@@ -238,8 +238,8 @@ func (s *Source) Client(alpn string, wantRole Role, wantName string) *tls.Config
 	}
 }
 
-// admit returns the identity of the peer. It fails unless the peer is in this cluster and has an
-// allowed role.
+// admit returns the identity of the peer. It fails unless the peer is in this cluster, has an
+// allowed role, and passes the source's PeerCheck.
 func (m *material) admit(cs tls.ConnectionState, allow []Role) (Identity, error) {
 	id, err := m.mapping.peer(cs)
 	if err != nil {
@@ -253,6 +253,11 @@ func (m *material) admit(cs tls.ConnectionState, allow []Role) (Identity, error)
 	}
 	if !slices.Contains(allow, id.Role) {
 		return Identity{}, &RoleError{Subject: subjectOf(cs.PeerCertificates[0]), Got: id, Allowed: allow}
+	}
+	if check := m.check.Load(); check != nil && *check != nil {
+		if err := (*check)(cs.PeerCertificates[0], id); err != nil {
+			return Identity{}, err
+		}
 	}
 	return id, nil
 }

@@ -49,6 +49,7 @@ type Source struct {
 	// current is what handshakes use. Each handshake loads it again. The value is immutable, so
 	// that a reload is a single Store.
 	current atomic.Pointer[material]
+	check   atomic.Pointer[PeerCheck] // nil: there is none
 }
 
 // material is the content of one set of files. It is immutable.
@@ -58,6 +59,7 @@ type material struct {
 	issuer   *x509.Certificate // see Certificates
 	identity Identity
 	mapping  Mapping
+	check    *atomic.Pointer[PeerCheck] // that of the source
 }
 
 // Load reads and checks the files. The private key must belong to the certificate. The certificate must
@@ -76,6 +78,7 @@ func newSource(files Files, load func() (*material, error)) (*Source, error) {
 		return nil, fmt.Errorf("load certificates: %w", err)
 	}
 	s := &Source{files: files, load: &load}
+	loaded.check = &s.check
 	s.current.Store(loaded)
 	return s, nil
 }
@@ -103,8 +106,15 @@ func (s *Source) Prepare() (apply func(), err error) {
 	if err != nil {
 		return nil, fmt.Errorf("reload certificates: %w", err)
 	}
+	m.check = &s.check
 	return func() { s.current.Store(m) }, nil
 }
+
+// PeerCheck can refuse a peer whose certificate is valid, for example because it is revoked. It must not block.
+type PeerCheck func(cert *x509.Certificate, id Identity) error
+
+// SetPeerCheck adds a check to all later handshakes of the source's servers and clients, and to VerifyPeer.
+func (s *Source) SetPeerCheck(check PeerCheck) { s.check.Store(&check) }
 
 // Certificates returns the certificate in use, and the first CA in its chain to expire. If there are several chains,
 // it picks the chain that stays valid longest. The caller must not change the certificates.

@@ -31,6 +31,9 @@ type Conn struct {
 	gate    *Gate         // the gate that counts it; nil before Keep and after Close; guarded by owner.mu
 	client  string        // its client; guarded by owner.mu
 
+	onClose  func() // may be nil; guarded by owner.mu
+	isClosed bool   // guarded by owner.mu
+
 	strikes   int       // the number of strikes as of c.countedAt; guarded by owner.mu
 	countedAt time.Time // guarded by owner.mu
 }
@@ -107,6 +110,19 @@ func (c *Conn) Strike() int {
 	return c.strikes
 }
 
+// OnClose makes Close call f once, without holding a lock. If the connection is closed already, it calls f itself.
+func (c *Conn) OnClose(f func()) {
+	c.owner.mu.Lock()
+	isClosed := c.isClosed
+	if !isClosed {
+		c.onClose = f
+	}
+	c.owner.mu.Unlock()
+	if isClosed {
+		f()
+	}
+}
+
 // Close closes the connection. Calling it again is harmless.
 func (c *Conn) Close() error {
 	c.owner.mu.Lock()
@@ -118,7 +134,13 @@ func (c *Conn) Close() error {
 		c.gate.Leave(c.client)
 		c.gate = nil // a second Close must not free another connection's slot
 	}
+	onClose := c.onClose
+	c.onClose = nil
+	c.isClosed = true
 	c.owner.mu.Unlock()
+	if onClose != nil {
+		onClose()
+	}
 	return c.Conn.Close()
 }
 

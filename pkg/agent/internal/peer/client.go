@@ -10,11 +10,11 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/keepalive"
 
 	"github.com/logd-io/logd/internal/net/bulktls"
 	"github.com/logd-io/logd/internal/net/dial"
+	"github.com/logd-io/logd/internal/net/revoked"
 	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/pkg/agent/internal/nodedir"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
@@ -36,6 +36,7 @@ const maxConns = 32
 type Config struct {
 	ID         string // this node's id
 	TLS        *tlsconf.Source
+	Revoked    *revoked.File // may be nil
 	Names      *dial.Names
 	Tracing    *telemetry.Tracing
 	Registerer prometheus.Registerer
@@ -71,7 +72,8 @@ func (c *Client) DialRaft(ctx context.Context, id string) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	conn, err := bulktls.Client(ctx, raw, c.cfg.TLS.Client(tlsconf.ALPNRaft, tlsconf.RoleStorage, identity.NameOf(id)))
+	raw, conf := c.cfg.Revoked.TrackDialled(raw, c.cfg.TLS, c.cfg.TLS.Client(tlsconf.ALPNRaft, tlsconf.RoleStorage, identity.NameOf(id)))
+	conn, err := bulktls.Client(ctx, raw, conf)
 	if err != nil {
 		return nil, errors.Join(tlsconf.Explain(err), raw.Close())
 	}
@@ -82,7 +84,7 @@ func (c *Client) DialRaft(ctx context.Context, id string) (net.Conn, error) {
 // connection is dialled when it is first used.
 func (c *Client) connect(id, addr string) (*grpc.ClientConn, error) {
 	return grpc.NewClient("passthrough:///"+addr, append(c.cfg.Tracing.DialOptions(),
-		grpc.WithTransportCredentials(credentials.NewTLS(c.cfg.TLS.Client(tlsconf.ALPNgRPC, tlsconf.RoleStorage, identity.NameOf(id)))),
+		grpc.WithTransportCredentials(c.cfg.Revoked.Credentials(c.cfg.TLS, c.cfg.TLS.Client(tlsconf.ALPNgRPC, tlsconf.RoleStorage, identity.NameOf(id)))),
 		c.cfg.Names.DialOption(),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: callTimeout}),
 		grpc.WithChainUnaryInterceptor(c.calls.UnaryClient), grpc.WithChainStreamInterceptor(c.calls.StreamClient),
