@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -22,9 +23,10 @@ type sample struct {
 	Tokens   []sampleToken // each commits one more record of a cursor
 	Receipts []sampleToken // of the leased jobs
 
-	Kafka      []sampleKafkaTopic
-	Trails     []sampleTrail
-	UniqueJobs []string // the topics whose records are unique jobs
+	Kafka            []sampleKafkaTopic
+	Trails           []sampleTrail
+	UniqueJobs       []string            // the topics whose records are unique jobs
+	OpenTransactions []sampleTransaction // their topics are not in Topics
 }
 
 type sampleTopic struct {
@@ -34,6 +36,7 @@ type sampleTopic struct {
 	KeyMode                                      logv1.KeyMode
 	AppendOnly                                   bool
 	CompactionLagSeconds                         uint64
+	Compression                                  logv1.Compression `json:",omitempty"`
 
 	Records   []sampleRecord
 	Histories map[string][]sampleRecord // by key; empty for a deleted key
@@ -59,6 +62,8 @@ type sampleQueue struct {
 	RateLimit                                     uint32
 	RatePeriodMs                                  uint64
 	Cron, CronZone                                string
+	Unique, SkipOverlap                           bool                 `json:",omitempty"`
+	RateBurst                                     uint32               `json:",omitempty"`
 	Jobs                                          map[uint64]sampleJob // by offset
 }
 
@@ -106,12 +111,15 @@ func (w *world) readSampleTopics(c *client.Client) map[string]sampleTopic {
 	require.False(w.t, list.GetMore())
 	topics := map[string]sampleTopic{}
 	for _, t := range list.GetTopics() {
+		if strings.HasSuffix(t.GetName(), openSuffix) {
+			continue // a read would wait for the transaction
+		}
 		topic := c.Topic(t.GetName())
 		s := sampleTopic{
 			ID: t.GetId(), Lowest: t.GetLowest(), Next: t.GetNext(), PinnedJobs: t.GetPinnedJobs(),
 			RetainSeconds: t.GetRetainSeconds(), RetainBytes: t.GetRetainBytes(), TombstoneSeconds: t.GetTombstoneSeconds(),
 			KeepUnfinished: t.GetKeepUnfinished(), KeyMode: t.GetKeys(), AppendOnly: t.GetAppendOnly(), CompactionLagSeconds: t.GetCompactionLagSeconds(),
-			Cursors: map[string]uint64{}, Queues: map[string]sampleQueue{},
+			Compression: t.GetCompression(), Cursors: map[string]uint64{}, Queues: map[string]sampleQueue{},
 		}
 		require.NoError(w.t, topic.ConsumeRange(w.ctx, s.Lowest, s.Next, func(r *logv1.Record) error {
 			s.Records = append(s.Records, sampleRecordOf(r))
@@ -157,7 +165,7 @@ func (w *world) readSampleQueue(c *client.Client, q *logv1.Queue) sampleQueue {
 		LeaseMs: set.GetLeaseMs(), MaxAttempts: set.GetMaxAttempts(), MaxInFlight: set.GetMaxInFlight(), MaxBlocked: set.GetMaxBlocked(),
 		BackoffMs: set.GetBackoffMs(), MaxBackoffMs: set.GetMaxBackoffMs(), DeadAgeMs: set.GetDeadAgeMs(),
 		ByKey: set.GetByKey(), Paused: set.GetPaused(), RateLimit: set.GetRateLimit(), Cron: set.GetCron(), CronZone: set.GetCronZone(),
-		Jobs: map[uint64]sampleJob{},
+		Unique: set.GetUnique(), SkipOverlap: set.GetSkipOverlap(), RateBurst: set.GetRateBurst(), Jobs: map[uint64]sampleJob{},
 	}
 	if s.RateLimit > 0 {
 		s.RatePeriodMs = set.GetRatePeriodMs()

@@ -19,7 +19,7 @@ import (
 	"github.com/logd-io/logd/pkg/client"
 )
 
-// The current programs find the packs, keys, jobs, partitions and groups of each release: in its data directory, its backup and its bucket.
+// The current programs find the packs, keys, jobs, partitions, groups and transactions of each release: in its data directory, its backup and its bucket.
 // They then deliver the jobs, and accept new writes. writeSample makes the archives.
 func TestReleasedPacks(t *testing.T) {
 	t.Parallel()
@@ -104,6 +104,7 @@ func (s *sample) restoreFromBucket(w *world, dir string) {
 
 // requireSameCluster uses the sample's request ids, tokens and receipts. The newest request ids count at any age.
 func (s *sample) requireSameCluster(w *world, c *client.Client) {
+	s.requireTransactionsCommit(w, c)
 	for _, r := range s.Requests {
 		require.Equal(w.t, r.Offset, r.send(w, c), "%+v", r)
 	}
@@ -126,6 +127,7 @@ func (s *sample) requireNewCluster(w *world) {
 	c := w.startWithClient()
 	s.endLeases()
 	s.requireContents(w, c)
+	s.requireTransactionsAborted(w, c)
 	for _, token := range s.Tokens {
 		err := c.Topic(token.Topic).Cursor(token.Consumer).Commit(w.ctx, token.Text)
 		require.Equal(w.t, apierr.ReasonCursorMoved, apierr.ReasonOf(err))

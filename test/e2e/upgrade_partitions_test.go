@@ -78,7 +78,7 @@ func TestUpgradeLatestProgramsCarryPartitionsGroupsAndJobs(t *testing.T) {
 	w.skipUnlessOldHasPartitions(old)
 	w.proxy.Path = filepath.Join(old, "logproxy")
 	startedAt := time.Now()
-	s := w.fillWithSample()
+	s := w.fillWithSample(4)
 	w.requireFormat(newestFormat, w.Nodes...)
 	s.requireKafkaSessions(w, startedAt)
 
