@@ -39,7 +39,7 @@ $(KAFKA_TOOLS)/kgo.test: test/kafka/interop/go.mod
 
 # --- applications ---
 
-kafka-applications: $(addprefix $(KAFKA_TOOLS)/,streams/compiled spring/compiled flink/compiled connect/jars debezium/jars apicurio/quarkus-run.jar)
+kafka-applications: $(addprefix $(KAFKA_TOOLS)/,streams/compiled spring/compiled flink/compiled connect/jars debezium/jars)
 
 $(patsubst %,$(KAFKA_TOOLS)/%/jars,streams spring flink connect debezium): $(KAFKA_TOOLS)/%/jars: $(KAFKA_APPS)/pom.xml
 	$(install-jars)
@@ -47,10 +47,3 @@ $(patsubst %,$(KAFKA_TOOLS)/%/jars,streams spring flink connect debezium): $(KAF
 $(KAFKA_TOOLS)/%/compiled: $(KAFKA_TOOLS)/%/jars $(wildcard $(KAFKA_APPS)/*/*.java)
 	$(KAFKA_JAVAC) -cp '$</*' -d $(@D)/classes $(KAFKA_APPS)/$*/*.java
 	@touch $@
-
-# docs/guides/schemas.md names this version. tar -m dates the files now, or make would take them for stale.
-APICURIO := io.apicurio:apicurio-registry-app:3.3.3:tar.gz:all
-$(KAFKA_TOOLS)/apicurio/quarkus-run.jar: test/kafka/interop/install.mk
-	rm -rf $(@D) && mkdir -p $(@D)
-	cd $(@D) && mvn -q -B org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy -Dartifact=$(APICURIO) -DoutputDirectory=.
-	cd $(@D) && tar -xmzf *.tar.gz && rm *.tar.gz

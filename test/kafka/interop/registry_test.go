@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -22,6 +23,7 @@ import (
 
 const (
 	schemasGuide       = "../../../docs/guides/schemas.md"
+	registryVariable   = "LOGD_TEST_APICURIO"
 	registryPort       = "25180"
 	registryHealthPort = "25190"
 
@@ -38,8 +40,8 @@ g, alice, registry
 // Apicurio Registry stores its schemas in a cluster with the guide's settings and rules. Its ids must outlast a leader's
 // kill, and a restart that leaves it nothing but logd's topics.
 func TestSchemaRegistry(t *testing.T) {
-	if testing.Short() {
-		t.Skip("make test-kafka runs the registry")
+	if os.Getenv(registryVariable) == "" {
+		t.Skip(registryVariable + " names no quarkus-run.jar of Apicurio Registry")
 	}
 	java := findJava21(t)
 	a := &appTest{world: startForRegistry(t), t: t}
@@ -152,7 +154,7 @@ func (r *registry) start() {
 		"-Djava.io.tmpdir="+a.t.TempDir(), "-Dapicurio.storage.snapshot.location="+a.t.TempDir(), "-Dquarkus.config.locations="+path,
 		"-Dquarkus.http.host="+r.host(), "-Dquarkus.http.port="+registryPort,
 		"-Dquarkus.management.host="+r.host(), "-Dquarkus.management.port="+registryHealthPort,
-		"-jar", tools+"apicurio/quarkus-run.jar")
+		"-jar", os.Getenv(registryVariable))
 	a.await("the registry is ready", func() error {
 		_, err := harness.Get(a.t.Context(), "http://"+net.JoinHostPort(r.host(), registryHealthPort)+"/health/ready")
 		return err
