@@ -32,8 +32,8 @@ type Proxy struct {
 	// saves traffic between zones. Empty: reads go to all followers.
 	Zone string `hcl:"zone,optional"`
 
-	// Where the proxy stores its addresses (addrs.json), the members (gossip.snapshot) and its cluster's
-	// id. It logs a change of cluster after a restart. Empty: it stores nothing.
+	// Where the proxy stores its addresses (addrs.json), the members (gossip.snapshot), the keys of jwt blocks and its
+	// cluster's id. It logs a change of cluster after a restart. Empty: it stores nothing.
 	DataDir string `hcl:"data_dir,optional"`
 
 	Listener Listener `hcl:"listener,block"`
@@ -55,7 +55,7 @@ type Proxy struct {
 	// What GetServers returns: "proxy" (itself) or "cluster" (the nodes).
 	GetServers string `hcl:"get_servers,optional"`
 
-	// The principal of all clients of a listener without tls and token_file. Empty: the proxy's own name.
+	// The principal of all clients of a listener without tls and tokens. Empty: the proxy's own name.
 	Principal string `hcl:"principal,optional"`
 
 	// How long a stopping proxy still accepts calls while /readyz returns 503. Set it to the time that your load
@@ -77,7 +77,7 @@ type Proxy struct {
 }
 
 // Listener is where clients connect. Without a tls block it is plaintext, on loopback or a
-// unix socket only, unless allow_plaintext is set. With token_file, the tls block may omit ca_file: the certificate can then
+// unix socket only, unless allow_plaintext is set. With token_file or a jwt block, the tls block may omit ca_file: the certificate can then
 // come from any CA, and all clients use tokens.
 type Listener struct {
 	// host:port, unix:///path or an absolute path.
@@ -100,19 +100,20 @@ type Listener struct {
 	// URLs for their users. Empty: none.
 	RequireHeader string `hcl:"require_header,optional"`
 	// A file of bearer tokens for gRPC and HTTP clients without a certificate. Each line has a token's
-	// SHA-256 and its principal. Needs tls or allow_plaintext. Read again when it changes.
+	// SHA-256, its principal and perhaps its expiry. Needs tls or allow_plaintext. Read again when it changes.
 	TokenFile string `hcl:"token_file,optional"`
 	// Accept tokens without TLS, on any address. Whoever can read the traffic gets the tokens and the records, so use
-	// it only behind a TLS load balancer or on a private container network. Needs token_file.
+	// it only behind a TLS load balancer or on a private container network. Needs token_file or a jwt block.
 	AllowPlaintext bool `hcl:"allow_plaintext,optional"`
 	// The oldest version of TLS that gRPC, HTTP and Kafka's clients may use: "1.3", or "1.2" with ECDHE and AEAD cipher
 	// suites only. Nodes and admin ports always need 1.3. Empty: "1.3".
 	TLSMinVersion string `hcl:"tls_min_version,optional"`
 	TLS           TLS    `hcl:"tls,block"`
+	JWT           []JWT  `hcl:"jwt,block"`
 }
 
 // IsAuthenticated returns whether clients need a certificate or a token. Otherwise they all share one principal.
-func (l Listener) IsAuthenticated() bool { return !l.TLS.IsZero() || l.TokenFile != "" }
+func (l Listener) IsAuthenticated() bool { return !l.TLS.IsZero() || l.HasTokens() }
 
 // Network splits Address for net.Listen: ("unix", path) or ("tcp", host:port).
 func (l Listener) Network() (network, address string) {

@@ -20,18 +20,23 @@ func (v *validator) authentication(l Listener) {
 	if l.TLSMinVersion != "" {
 		v.oneOf("listener.tls_min_version", l.TLSMinVersion, "1.2", "1.3")
 	}
+	v.issuers(l.JWT)
 	switch {
 	case l.AllowPlaintext && !l.TLS.IsZero():
 		v.add("listener.allow_plaintext", "the listener also has a tls block: remove one of them")
-	case l.AllowPlaintext && l.TokenFile == "":
-		v.add("listener.allow_plaintext", "needs token_file: without tokens, anyone who reaches the listener could read and write")
-	case l.TokenFile == "":
+	case l.AllowPlaintext && !l.HasTokens():
+		v.add("listener.allow_plaintext", "needs token_file or a jwt block: without tokens, anyone who reaches the listener could read and write")
+	case !l.HasTokens():
 		v.tls("listener.tls", l.TLS, false)
 	case !l.TLS.IsZero():
 		v.required("listener.tls.cert_file", l.TLS.CertFile)
 		v.required("listener.tls.key_file", l.TLS.KeyFile)
 	case !l.AllowPlaintext:
-		v.add("listener.token_file", "tokens need a tls block in listener, or allow_plaintext = true behind a TLS load balancer")
+		path := "listener.token_file"
+		if l.TokenFile == "" {
+			path = "listener.jwt." + l.JWT[0].Name
+		}
+		v.add(path, "tokens need a tls block in listener, or allow_plaintext = true behind a TLS load balancer")
 	}
 }
 

@@ -120,11 +120,11 @@ func openProxy(ctx context.Context, conf config.Proxy, load func() (config.Proxy
 func agentFacts(conf config.Proxy, build telemetry.Build, p *proxy.Proxy) []cli.Fact {
 	security := "plaintext, this machine only"
 	switch l := conf.Listener; {
-	case l.TokenFile != "" && l.TLS.IsZero():
+	case l.HasTokens() && l.TLS.IsZero():
 		security = "plaintext, tokens"
-	case l.TokenFile != "" && l.TLS.CAFile == "":
+	case l.HasTokens() && l.TLS.CAFile == "":
 		security = "TLS, tokens"
-	case l.TokenFile != "":
+	case l.HasTokens():
 		security = "mTLS or tokens"
 	case !l.TLS.IsZero():
 		security = "mTLS"

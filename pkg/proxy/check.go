@@ -4,6 +4,7 @@ import (
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/net/revoked"
 	"github.com/logd-io/logd/internal/settings/named"
+	"github.com/logd-io/logd/pkg/proxy/internal/oidc"
 	"github.com/logd-io/logd/pkg/proxy/tokens"
 	"github.com/logd-io/logd/pkg/registrar"
 	"github.com/logd-io/logd/pkg/tlsconf"
@@ -22,6 +23,9 @@ func Check(cfg config.Proxy) error {
 		if _, err := revoked.Read(cfg.RevokedFile); err != nil {
 			findings = append(findings, config.Finding{Path: "revoked_file", Err: err})
 		}
+	}
+	for _, block := range cfg.Listener.JWT {
+		findings = append(findings, oidc.CheckFiles(block)...)
 	}
 	if cfg.HasGossip() {
 		if _, err := cfg.GossipKeys(); err != nil {

@@ -47,7 +47,7 @@ type protocolDetector struct {
 
 // newProtocolDetector returns the handshake of the listener. If source is nil, it is plaintext.
 func (p *Proxy) newProtocolDetector(source *tlsconf.Source) protocolDetector {
-	g := protocolDetector{source: source, http: p.cfg.Listener.HTTP, tokens: p.tokens != nil, streams: p.httpStreams(), kafkaRemedy: p.kafkaRemedy()}
+	g := protocolDetector{source: source, http: p.cfg.Listener.HTTP, tokens: p.cfg.Listener.HasTokens(), streams: p.httpStreams(), kafkaRemedy: p.kafkaRemedy()}
 	switch {
 	case source == nil:
 		return g

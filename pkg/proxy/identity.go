@@ -29,7 +29,7 @@ const (
 )
 
 // acceptsOnlyTokens returns whether every client of the listener needs a token.
-func acceptsOnlyTokens(l config.Listener) bool { return l.TokenFile != "" && l.TLS.CAFile == "" }
+func acceptsOnlyTokens(l config.Listener) bool { return l.HasTokens() && l.TLS.CAFile == "" }
 
 // principalFunc returns a function that gives the principal of a call. sidecar is the principal of all calls on a
 // listener without authentication, and otherwise empty.

@@ -88,7 +88,7 @@ func (p *Proxy) kafkaHandshake(source *tlsconf.Source) func(net.Conn) (net.Conn,
 	if source == nil {
 		return func(raw net.Conn) (net.Conn, *caller.Conn, error) { return raw, callersOf(raw, ""), nil }
 	}
-	clients := p.newClientTLS(source.KafkaServer(p.tokens != nil, tlsconf.RoleClient, tlsconf.RoleAdmin))
+	clients := p.newClientTLS(source.KafkaServer(p.cfg.Listener.HasTokens(), tlsconf.RoleClient, tlsconf.RoleAdmin))
 	failures := &handshakeLog{logger: p.log.Named("kafka")}
 	names := &brokerNames{listeners: p.kafkaListeners, source: source, logger: p.log.Named("kafka")}
 	return func(raw net.Conn) (net.Conn, *caller.Conn, error) {

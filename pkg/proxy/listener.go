@@ -48,7 +48,7 @@ func isUnprotected(lis net.Listener, l config.Listener) bool {
 	tcp, isTCP := lis.Addr().(*net.TCPAddr)
 	isExposed := isTCP && !tcp.IP.IsLoopback()
 	// Without tokens, anyone on the network would act as the proxy's principal.
-	allowsPlaintext := l.AllowPlaintext && l.TokenFile != ""
+	allowsPlaintext := l.AllowPlaintext && l.HasTokens()
 	return isExposed && l.TLS.IsZero() && !allowsPlaintext
 }
 

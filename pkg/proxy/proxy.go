@@ -43,6 +43,7 @@ import (
 	"github.com/logd-io/logd/pkg/proxy/httpdoor"
 	"github.com/logd-io/logd/pkg/proxy/internal/caller"
 	"github.com/logd-io/logd/pkg/proxy/internal/kafka"
+	"github.com/logd-io/logd/pkg/proxy/internal/oidc"
 	"github.com/logd-io/logd/pkg/proxy/produce"
 	"github.com/logd-io/logd/pkg/proxy/relay"
 	"github.com/logd-io/logd/pkg/proxy/route"
@@ -66,6 +67,8 @@ type Deps struct {
 	Load func() (config.Proxy, error)
 	// NoAdmin opens no admin port, for a process that reports the proxy's readiness and metrics itself.
 	NoAdmin bool
+	// KeysDir keeps the fetched keys of the jwt blocks. Empty: data_dir does.
+	KeysDir string
 }
 
 // Proxy is a logproxy.
@@ -88,7 +91,8 @@ type Proxy struct {
 	drainer  *drainer
 	server   *rpcserver.Server
 	httpAPI  *httpdoor.Door
-	tokens   *tokens.File // nil without listener.token_file
+	tokens   *tokens.File   // nil without listener.token_file
+	issuers  *oidc.Verifier // nil without a jwt block
 	callers  caller.Listener
 	bounds   *bounds
 	lis      net.Listener
@@ -166,11 +170,8 @@ func Open(cfg config.Proxy, deps Deps) (_ *Proxy, err error) {
 	for _, source := range p.tlsSources {
 		p.revoked.Enforce(source)
 	}
-	if cfg.Listener.TokenFile != "" {
-		p.tokens, err = tokens.Open(cfg.Listener.TokenFile)
-		if err != nil {
-			return nil, fmt.Errorf("listener.token_file: %w", err)
-		}
+	if err := p.openTokens(cmp.Or(deps.KeysDir, cfg.DataDir), reg); err != nil {
+		return nil, err
 	}
 	before := readAddrs(cfg.DataDir)
 	p.cfg.Listener.Address = p.reusePort(cfg.Listener.Address, before.Listener)
@@ -360,7 +361,7 @@ func (p *Proxy) buildServer(down *tlsconf.Source, sidecar string, reg prometheus
 	if err != nil {
 		return err
 	}
-	p.callers = caller.Listener{IsAuthenticated: p.cfg.Listener.IsAuthenticated(), Tokens: p.tokens, Memory: p.bounds.memory}
+	p.callers = caller.Listener{IsAuthenticated: p.cfg.Listener.IsAuthenticated(), Tokens: p.tokens, Issuers: p.issuers, Memory: p.bounds.memory}
 	holdBytes := int64(p.cfg.Produce.MaxHeldBytes)
 	// The default could exceed a small memory budget. Any other value is the choice of the operator.
 	if holdBytes == defaults.MaxHeldBytes {

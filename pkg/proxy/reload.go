@@ -27,6 +27,9 @@ func (p *Proxy) Reload(load func() (config.Proxy, error)) (changed []string, err
 		changed = live
 		p.log.SetLevel(hclog.LevelFromString(next.LogLevel))
 		p.bounds.calls.rates.Set(rates(&next))
+		if p.issuers != nil {
+			p.issuers.Refresh()
+		}
 		if p.gossip != nil {
 			p.gossip.SetRetryJoin(next.Gossip.RetryJoin)
 		}

@@ -68,6 +68,11 @@ func (p *Proxy) Run(ctx context.Context) error {
 	if p.tokens != nil {
 		watchers = append(watchers, start("tokens", func(ctx context.Context) error { return p.tokens.Run(ctx, p.log.Named("http")) }))
 	}
+	if p.issuers != nil {
+		watchers = append(watchers, start("jwt", p.issuers.Run))
+		// The first clients would otherwise be refused, or be checked against stored keys that are withdrawn by now.
+		p.issuers.AwaitFirstFetch()
+	}
 	if p.kafkaListeners != nil {
 		watchers = append(watchers, start("format", p.warnOfOldFormat))
 	}

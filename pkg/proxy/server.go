@@ -185,7 +185,7 @@ func (p *Proxy) serviceConfig(m *metrics) services.Config {
 		Codec: relay.Codec(), Stats: p.tracing.ServerStats(),
 		Unary: []grpc.UnaryServerInterceptor{unary},
 		// The metrics precede admission and revocation, so that they count those statuses too.
-		Stream: []grpc.StreamServerInterceptor{b.calls.checkStreamEarly, m.stream, b.calls.stream, streamUntilRevoked, b.unread.stream, p.drainer.stream},
+		Stream: []grpc.StreamServerInterceptor{b.calls.checkStreamEarly, m.stream, b.calls.stream, streamUntilRevoked, streamUntilExpired, b.unread.stream, p.drainer.stream},
 	}
 }
 

@@ -333,6 +333,9 @@ func (p *Proxy) NotReady() []string {
 	if p.draining.Load() {
 		reasons = append(reasons, "draining")
 	}
+	if p.canAdmitNobody() {
+		reasons = append(reasons, "the keys of the jwt blocks could not be fetched yet: the log has the cause")
+	}
 	if why := p.notReadyReason(p.holder.Load()); why != "" {
 		reasons = append(reasons, why)
 	}

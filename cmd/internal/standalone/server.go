@@ -83,6 +83,7 @@ func Open(conf config.Serve, deps Deps) (_ *Server, err error) {
 	}
 	s.proxy, err = proxy.Open(proxyConfig(conf, s.tokens, s.node.Addr()), proxy.Deps{
 		Logger: logger.Named("proxy"), Registry: s.proxyMetrics, Tracing: deps.Tracing, Version: deps.Build.Version, NoAdmin: true,
+		KeysDir: dir(conf.DataDir).generated(""),
 	})
 	if errors.Is(err, syscall.EADDRINUSE) {
 		flag := "-listen"

@@ -36,7 +36,7 @@ type Config struct {
 
 	// Authenticate returns the context of a new call, derived from ctx, or the status that refuses the call before it
 	// holds any memory. The call reserves from the account in that context. openCalls counts the connection's other
-	// calls. Authenticate must not block. May be nil.
+	// calls. The whole connection waits for Authenticate, so it may block only rarely and briefly. May be nil.
 	Authenticate func(ctx context.Context, method string, openCalls int) (context.Context, error)
 
 	// Account returns the memory budget of a client. Nil, or a nil result: it has no limit.

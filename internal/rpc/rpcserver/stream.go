@@ -278,6 +278,12 @@ func (t *transportStream) SetTrailer(md metadata.MD) error {
 // TakesBursts returns whether SendMsg takes a burst.Messages. Compressed messages go one by one.
 func (t *transportStream) TakesBursts() bool { return t.compressor == nil }
 
+// IsServing returns whether this package serves the call that ctx belongs to.
+func IsServing(ctx context.Context) bool {
+	_, ok := grpc.ServerTransportStreamFromContext(ctx).(*transportStream)
+	return ok
+}
+
 // Interrupt cancels the context of the call that ctx belongs to, so that its handler stops waiting for the client. The
 // status that the handler then returns follows the messages that it has sent. Interrupt does nothing if this package
 // does not serve the call.

@@ -193,7 +193,7 @@ func streamRPC(ctx context.Context, req *connect.Request[wireMessage], out *conn
 	c := ctx.Value(rpcCallKey{}).(*rpcCall)
 	x := c.x
 	x.memory.shrinkBody(*req.Msg)
-	ctx, cancel := x.api.interruptible(ctx)
+	ctx, cancel := x.api.endless(ctx)
 	defer cancel(nil)
 	trailer, err := x.backend.stream(ctx, req.Spec().Procedure, *req.Msg, inproc.Sink{
 		Header: func(md metadata.MD) error {

@@ -168,7 +168,7 @@ func (g *guards) identify(x *exchange) error {
 		return g.refuse(x, "token", err)
 	}
 	if err != nil {
-		x.w.Header().Set("Connection", "close") // the connection is beyond its caller's limit
+		x.w.Header().Set("Connection", "close") // the caller is beyond its limit of connections, or still unknown
 		return err
 	}
 	x.caller = who

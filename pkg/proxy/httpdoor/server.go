@@ -25,9 +25,11 @@ import (
 	"github.com/logd-io/logd/internal/limits/membudget"
 	"github.com/logd-io/logd/internal/net/netlimit"
 	"github.com/logd-io/logd/internal/observe/series"
+	"github.com/logd-io/logd/internal/rpc/tokenerr"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/proxy/inproc"
 	"github.com/logd-io/logd/pkg/proxy/internal/caller"
+	"github.com/logd-io/logd/pkg/proxy/internal/oidc"
 	"github.com/logd-io/logd/pkg/proxy/tokens"
 )
 
@@ -50,6 +52,7 @@ type Config struct {
 
 	IsAuthenticated bool                   // callers need a certificate or a token
 	Tokens          *tokens.File           // nil: there are none
+	Issuers         *oidc.Verifier         // nil: there are none
 	IsOwnHost       func(name string) bool // for names other than localhost and IP addresses
 	Origins         []string               // the origins of the web pages that may call the proxy
 	RequireHeader   string                 // the header that every request needs; empty: none
@@ -90,7 +93,7 @@ type Door struct {
 // New returns a Door, and adds gRPC's reflection to cfg.Services. It starts no goroutine.
 func New(cfg Config) (*Door, error) {
 	d := &Door{cfg: cfg, timeout: 3 * cfg.HeaderTimeout}
-	d.callers = caller.Listener{IsAuthenticated: cfg.IsAuthenticated, Tokens: cfg.Tokens, Memory: cfg.Memory}
+	d.callers = caller.Listener{IsAuthenticated: cfg.IsAuthenticated, Tokens: cfg.Tokens, Issuers: cfg.Issuers, Memory: cfg.Memory}
 	d.refused = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Namespace: "logproxy", Name: "http_refused_total",
 		Help: "HTTP requests refused for their host, origin or token, a missing header, or the memory limit for bodies.",
@@ -220,6 +223,16 @@ func (d *Door) interruptible(ctx context.Context) (context.Context, context.Canc
 	return ctx, func(err error) {
 		stopDrain()
 		stopRevoke()
+		cancel(err)
+	}
+}
+
+// endless is interruptible for a response that has no end of its own. The expiry of the caller's token ends it too (J5).
+func (d *Door) endless(ctx context.Context) (context.Context, context.CancelCauseFunc) {
+	ctx, cancel := d.interruptible(ctx)
+	stop := caller.OnExpiry(ctx, func() { cancel(tokenerr.ErrExpired) })
+	return ctx, func(err error) {
+		stop()
 		cancel(err)
 	}
 }

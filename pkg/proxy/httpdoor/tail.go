@@ -118,7 +118,7 @@ func (recordHandler) tail(ctx context.Context, x *exchange) error {
 			return err
 		}
 	}
-	ctx, cancel := x.api.interruptible(ctx)
+	ctx, cancel := x.api.endless(ctx)
 	defer cancel(nil)
 	t.out = startEvents(x.w, sel.form)
 	err = t.run(ctx)

@@ -1,5 +1,5 @@
 // Package caller says who makes a call to the proxy, whatever the protocol. It gives the call its principal, memory
-// account and session, and reports when the caller's token is revoked.
+// account and session, and reports when the caller's token expires or is revoked.
 //
 // A protocol makes a [Conn] after its handshake. It then calls [Conn.Identify] once for the connection, or once for
 // each call if the calls bring their own tokens. The [Caller] reaches the services in the context.
@@ -63,7 +63,8 @@ func (c *Caller) NewCallContext(ctx context.Context, md metadata.MD) context.Con
 var errNoIdentity = apierr.Unauthenticated{Why: "no identity: no certificate"}
 
 // Principal returns the principal of a call on a listener with authentication. An error refuses the call. If the
-// caller's token is revoked, the error comes with the principal, for the access log.
+// caller's token is revoked, the error comes with the principal, for the access log. Expiry is no error here: a request
+// that began with a valid token may finish.
 func Principal(ctx context.Context) (string, error) {
 	c := from(ctx)
 	switch {

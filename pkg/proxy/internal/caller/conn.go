@@ -4,6 +4,7 @@ import (
 	"sync"
 
 	"github.com/logd-io/logd/internal/limits/membudget"
+	"github.com/logd-io/logd/pkg/proxy/internal/oidc"
 	"github.com/logd-io/logd/pkg/proxy/tokens"
 )
 
@@ -11,7 +12,16 @@ import (
 type Listener struct {
 	IsAuthenticated bool              // clients need a certificate or a token
 	Tokens          *tokens.File      // nil: there are none
+	Issuers         *oidc.Verifier    // nil: there are none
 	Memory          *membudget.Budget // nil: there is no limit
+}
+
+// verify returns the grant of a token. The token file comes first, since its tokens may have any form.
+func (l Listener) verify(token string) (*tokens.Grant, error) {
+	if l.Issuers != nil && oidc.IsJWT(token) && l.Tokens.Find(token) == nil {
+		return l.Issuers.Verify(token)
+	}
+	return l.Tokens.Verify(token)
 }
 
 // Conn identifies the callers on one connection. It is safe for concurrent use.
@@ -32,7 +42,9 @@ func (l Listener) NewConn(certName string, keep func(name string) error) *Conn {
 }
 
 // NeedsToken returns whether only a token can identify a caller. A certificate takes precedence over tokens.
-func (c *Conn) NeedsToken() bool { return c.certName == "" && c.listener.Tokens != nil }
+func (c *Conn) NeedsToken() bool {
+	return c.certName == "" && (c.listener.Tokens != nil || c.listener.Issuers != nil)
+}
 
 // Account returns the memory budget for what the connection does without a name.
 func (c *Conn) Account() *membudget.Account { return c.account }
@@ -45,11 +57,12 @@ func (c *Conn) IsKept() bool {
 }
 
 // Identify returns a caller, and counts the connection towards the limit of its first one. It ignores token unless the
-// connection needs one. The error is an apierr.Unauthenticated, or comes from keep.
+// connection needs one. The error is an apierr.Unauthenticated, or else the client should try again later. After an issuer
+// has changed its keys, Identify may wait up to a second for them.
 func (c *Conn) Identify(token string) (*Caller, error) {
 	who := &Caller{Name: c.certName, Account: c.account}
 	if c.NeedsToken() {
-		grant, err := c.listener.Tokens.Verify(token)
+		grant, err := c.listener.verify(token)
 		if err != nil {
 			return nil, err
 		}

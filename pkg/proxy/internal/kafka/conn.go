@@ -19,6 +19,7 @@ import (
 	"github.com/logd-io/logd/internal/net/netlimit"
 	"github.com/logd-io/logd/internal/observe/loglimit"
 	"github.com/logd-io/logd/internal/rpc/kafkaerr"
+	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/proxy/internal/caller"
 )
 
@@ -59,6 +60,7 @@ type conn struct {
 	// SASL changes these fields while the reader waits for its request.
 	callers        *caller.Conn
 	sasl           saslState
+	mechanism      string          // of the last handshake
 	ctx            context.Context //nolint:containedctx // the context of the connection's requests; nil until the client is identified
 	principal      string
 	handshakeTimer *time.Timer
@@ -188,10 +190,31 @@ func (c *conn) identify(token string) error {
 	if err != nil {
 		return err
 	}
-	c.ctx = ctx
 	c.handshakeTimer.Stop()
-	c.stopRevocation = caller.OnRevoke(ctx, func() { c.end(errors.New("the client's token was revoked")) })
+	c.setCaller(ctx)
 	return nil
+}
+
+// renew replaces the token of an identified connection (KIP-368). The connection keeps its memory and its session.
+func (c *conn) renew(token string) error {
+	who, err := c.callers.Identify(token)
+	if err != nil {
+		return err
+	}
+	// The connection's producers, fetches and limits belong to its first principal.
+	if who.Name != c.principal {
+		return apierr.Unauthenticated{Why: fmt.Sprintf("the new token is for %q, but this connection belongs to %q: connect again", who.Name, c.principal)}
+	}
+	from, _ := peer.FromContext(c.ctx)
+	c.setCaller(who.NewContext(peer.NewContext(c.server.closed, from)))
+	return nil
+}
+
+// setCaller makes ctx the context of further requests, and watches its token in place of an earlier one.
+func (c *conn) setCaller(ctx context.Context) {
+	c.stopRevocation()
+	c.ctx = ctx
+	c.stopRevocation = caller.OnRevoke(ctx, func() { c.end(errors.New("the client's token was revoked")) })
 }
 
 // readRequests returns why the connection takes no more requests.

@@ -15,6 +15,7 @@ import (
 
 	"github.com/logd-io/logd/internal/limits/membudget"
 	"github.com/logd-io/logd/internal/rpc/buffers"
+	"github.com/logd-io/logd/pkg/proxy/internal/caller"
 )
 
 // The limits of a frame (KF9).
@@ -102,6 +103,9 @@ func (r *request) checkAPI(key kmsg.Key) error {
 		return fmt.Errorf("logd serves %s in the versions %d to %d, not %d: let the client negotiate its versions", key.Name(), r.api.min, r.api.max, r.version)
 	case r.conn.ctx == nil && !r.api.isOpen:
 		return errNeedsSASL
+	case !r.api.isOpen && caller.HasExpired(r.conn.ctx):
+		// The requests before this one still get their responses, and the client repeats this one on a new connection (J5).
+		return errExpired
 	}
 	return nil
 }

@@ -3,13 +3,16 @@ package kafka
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/logd-io/logd/internal/rpc/kafkaerr"
 	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/proxy/internal/caller"
 )
 
 // saslState is how far a connection has come in SASL. A client that needs no token may use SASL too, and its password is
@@ -23,17 +26,23 @@ const (
 	saslDone
 )
 
-const saslPlain = "PLAIN"
+// Each mechanism takes every kind of token.
+const saslPlain, saslBearer = "PLAIN", "OAUTHBEARER"
 
-var errNeedsSASL = errors.New("the client needs a token: set its security.protocol to SASL_SSL or SASL_PLAINTEXT, its mechanism to PLAIN, and its password to the token")
+var (
+	errNeedsSASL = errors.New("the client needs a token: set its security.protocol to SASL_SSL or SASL_PLAINTEXT, its mechanism to PLAIN, and its password to the token")
+	errExpired   = errors.New("the client's token has expired, and it has not authenticated again")
+)
 
 func (r *request) saslHandshake(_ context.Context, req *kmsg.SASLHandshakeRequest) (response, error) {
-	resp := &kmsg.SASLHandshakeResponse{SupportedMechanisms: []string{saslPlain}}
+	resp := &kmsg.SASLHandshakeResponse{SupportedMechanisms: []string{saslPlain, saslBearer}}
+	isRenewal := r.conn.sasl == saslDone && r.conn.callers.NeedsToken() && req.Version > 0
+	r.conn.mechanism = req.Mechanism
 	switch {
-	case r.conn.sasl != saslUnused:
-		resp.ErrorCode, _ = r.refuseSASL(kafkaerr.New(kerr.IllegalSaslState, "a connection has only one SASL handshake"))
-	case req.Mechanism != saslPlain:
-		resp.ErrorCode, _ = r.refuseSASL(kafkaerr.New(kerr.UnsupportedSaslMechanism, "logd has no SASL mechanism %.40q: use PLAIN, with the token as the password", req.Mechanism))
+	case r.conn.sasl != saslUnused && !isRenewal:
+		resp.ErrorCode, _ = r.refuseSASL(kafkaerr.New(kerr.IllegalSaslState, "a further SASL handshake can only renew a token, in version 1"))
+	case !slices.Contains(resp.SupportedMechanisms, req.Mechanism):
+		resp.ErrorCode, _ = r.refuseSASL(kafkaerr.New(kerr.UnsupportedSaslMechanism, "logd has no SASL mechanism %.40q: use PLAIN, with the token as the password, or OAUTHBEARER", req.Mechanism))
 	case req.Version == 0:
 		r.conn.sasl = saslAwaitsBareToken
 	default:
@@ -52,29 +61,59 @@ func (r *request) saslAuthenticate(_ context.Context, req *kmsg.SASLAuthenticate
 		resp.ErrorCode, resp.ErrorMessage = r.refuseSASL(err)
 		return resp, nil
 	}
-	// At a limit the connection just closes, since clients never retry a failed authentication.
-	return resp, err
+	if err != nil {
+		// At a limit, or without the issuer's keys, the connection just closes: clients never retry a failed authentication.
+		return nil, err
+	}
+	if expires := caller.Expires(r.conn.ctx); !expires.IsZero() {
+		resp.SessionLifetimeMillis = max(time.Until(expires).Milliseconds(), 1) // 0 would mean no limit
+	}
+	return resp, nil
 }
 
-// authenticate checks a message of SASL PLAIN (RFC 4616). Only its password counts.
+// authenticate checks the token in a message of SASL.
 func (c *conn) authenticate(message []byte) error {
 	if c.sasl != saslAwaitsToken && c.sasl != saslAwaitsBareToken {
 		return kafkaerr.New(kerr.IllegalSaslState, "SaslAuthenticate must follow a SaslHandshake")
 	}
 	c.sasl = saslDone
-	if c.ctx != nil {
+	if !c.callers.NeedsToken() {
 		return nil
 	}
-	fields := strings.SplitN(string(message), "\x00", 3)
-	if len(fields) < 3 {
-		return kafkaerr.New(kerr.SaslAuthenticationFailed, "the message of SASL PLAIN has no password")
+	token := tokenIn(c.mechanism, string(message))
+	if token == "" {
+		return kafkaerr.New(kerr.SaslAuthenticationFailed, "the message of SASL %s has no password or token", c.mechanism)
 	}
-	// A password from a file or a Secret often ends with a line feed.
-	err := c.identify(strings.TrimSpace(fields[2]))
-	if _, isWrong := errors.AsType[apierr.Unauthenticated](err); isWrong {
-		return kafkaerr.New(kerr.SaslAuthenticationFailed, "the password is no valid token, or the token was revoked")
+	accept := c.identify
+	if c.ctx != nil {
+		accept = c.renew
+	}
+	err := accept(token)
+	if wrong, isWrong := errors.AsType[apierr.Unauthenticated](err); isWrong {
+		return kafkaerr.New(kerr.SaslAuthenticationFailed, "the client has no valid token: %s", wrong.Why)
 	}
 	return err
+}
+
+// tokenIn returns the token in a client's first message, or "". The names and extensions in the message have no effect.
+//
+//	PLAIN (RFC 4616)        <authorization id> 0x00 <user> 0x00 <token>
+//	OAUTHBEARER (RFC 7628)  n,<authorization id>, 0x01 auth=Bearer <token> 0x01 <key>=<value> 0x01 ... 0x01
+func tokenIn(mechanism, message string) string {
+	if mechanism == saslPlain {
+		fields := strings.SplitN(message, "\x00", 3)
+		if len(fields) < 3 {
+			return ""
+		}
+		return strings.TrimSpace(fields[2]) // a token from a file or a Secret often ends with a line feed
+	}
+	for _, field := range strings.Split(message, "\x01")[1:] {
+		value, isAuth := strings.CutPrefix(field, "auth=")
+		if scheme, token, _ := strings.Cut(value, " "); isAuth && strings.EqualFold(scheme, "Bearer") {
+			return strings.TrimSpace(token)
+		}
+	}
+	return ""
 }
 
 // refuseSASL closes the connection after the response, so that each guess costs a connection.

@@ -1,0 +1,50 @@
+package proxy
+
+import (
+	"fmt"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/logd-io/logd/pkg/proxy/internal/oidc"
+	"github.com/logd-io/logd/pkg/proxy/tokens"
+)
+
+// openTokens loads the token file and the issuers, if the listener has them. keysDir keeps the issuers' keys.
+func (p *Proxy) openTokens(keysDir string, reg prometheus.Registerer) (err error) {
+	l := p.cfg.Listener
+	if l.TokenFile != "" {
+		p.tokens, err = tokens.Open(l.TokenFile)
+		if err != nil {
+			return fmt.Errorf("listener.token_file: %w", err)
+		}
+		if err := reg.Register(tokenExpiries{p.tokens}); err != nil {
+			return err
+		}
+	}
+	if len(l.JWT) > 0 {
+		p.issuers, err = oidc.Open(oidc.Config{Issuers: l.JWT, Dir: keysDir, Logger: p.log.Named("jwt"), Registerer: reg})
+	}
+	return err
+}
+
+// canAdmitNobody returns whether all clients need a JWT, and no issuer's keys are known. Such a proxy is not ready, so a
+// rolling update during an issuer's outage leaves the old proxies running (J3).
+func (p *Proxy) canAdmitNobody() bool {
+	hasOnlyIssuers := p.issuers != nil && p.tokens == nil && acceptsOnlyTokens(p.cfg.Listener)
+	return hasOnlyIssuers && !p.issuers.HasKeys()
+}
+
+var tokenExpiryDesc = prometheus.NewDesc("logproxy_token_expiry_timestamp_seconds",
+	"The earliest expiry among a principal's lines in listener.token_file, as Unix time. An expired line counts until it is removed.",
+	[]string{"principal"}, nil)
+
+// tokenExpiries is the metric of a token file. It has a series for each principal with a token that expires.
+type tokenExpiries struct{ file *tokens.File }
+
+func (tokenExpiries) Describe(out chan<- *prometheus.Desc) { out <- tokenExpiryDesc }
+
+func (e tokenExpiries) Collect(out chan<- prometheus.Metric) {
+	for principal, expires := range e.file.Expiries() {
+		out <- prometheus.MustNewConstMetric(tokenExpiryDesc, prometheus.GaugeValue, float64(expires.Unix()), principal)
+	}
+}
