@@ -85,7 +85,7 @@ func TestATokenIsThePasswordOfSASLPlain(t *testing.T) {
 	stranger = dial(t, p.broker)
 	refusal := ask[*kmsg.SASLHandshakeResponse](stranger, &kmsg.SASLHandshakeRequest{Version: 1, Mechanism: "SCRAM-SHA-256"})
 	require.Equal(t, kerr.UnsupportedSaslMechanism.Code, refusal.ErrorCode)
-	require.Equal(t, []string{"PLAIN"}, refusal.SupportedMechanisms)
+	require.Equal(t, []string{"PLAIN", "OAUTHBEARER"}, refusal.SupportedMechanisms)
 
 	for _, wrong := range []string{"", token[1:]} {
 		stranger = dial(t, p.broker)
