@@ -14,6 +14,10 @@ import (
 // maxDeletes is the most objects that one sweep deletes, since uploads wait meanwhile.
 const maxDeletes = 10_000
 
+// maxListingInterval is the longest time between two listings. With a delete_delay of days, a missing object would
+// otherwise stay unnoticed for that long, and an obsolete one could stay for twice the delay.
+const maxListingInterval = time.Hour
+
 func numberOf(p bucket.Point) manifest.Number { return manifest.Number{Term: p.Term, Counter: p.Index} }
 
 // noteHead remembers a head, and since when it has shown each restore point. delete_delay counts from then.
@@ -56,7 +60,7 @@ func (u *uploader) settledPoint() bucket.Point {
 func (u *uploader) sweep(ctx context.Context) (err error) {
 	v := u.Catalog.View()
 	point := u.settledPoint()
-	if time.Since(u.listedAt) < u.Bucket.DeleteDelay && point.Purged <= max(v.Bucket.Purged, u.listedFor) {
+	if time.Since(u.listedAt) < min(u.Bucket.DeleteDelay, maxListingInterval) && point.Purged <= max(v.Bucket.Purged, u.listedFor) {
 		return nil
 	}
 	if u.isBackupAwaited(ctx) {
