@@ -41,11 +41,12 @@ func (m *Mirror) inspect(ctx context.Context, peer string) (*comparison, error) 
 	return c, errors.Join(sourceErr, err)
 }
 
-// chooseLink returns the link to peer, or the only link if peer is empty, among those in the given states.
+// chooseLink returns the link to peer, or the only link if peer is empty, among those in the given states. It ignores
+// the links of logd topic restore, which no mirror can use.
 func chooseLink(d *nodev1.Description, peer string, states ...entry.MirrorOp) (*nodev1.MirrorLink, error) {
 	var peers []string
 	for _, l := range d.GetLinks() {
-		if slices.Contains(states, stateOf(l)) {
+		if slices.Contains(states, stateOf(l)) && !l.GetRestore() {
 			peers = append(peers, l.GetPeer())
 		}
 	}
@@ -153,6 +154,17 @@ func (m *Mirror) drain(ctx context.Context, link *nodev1.MirrorLink, force bool)
 		return errors.New("another command has unsealed the source, or added topics to the mirror")
 	}
 	return nil
+}
+
+// CatchUp copies until the target has the records, cursors and queues that the source had at the call. The target must
+// follow the source already. A stopped topic is an error.
+//
+// This method is not part of the stable API.
+func (m *Mirror) CatchUp(ctx context.Context) error {
+	if _, err := m.source.probe(ctx); err != nil { // a session knows its link by the source's id
+		return err
+	}
+	return m.catchUp(ctx)
 }
 
 // catchUp returns nil once the target has the records, cursors and queues that the source had at the call.

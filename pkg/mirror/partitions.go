@@ -37,7 +37,11 @@ func (c *comparison) kafkaSettingsOf(t *nodev1.MirrorTopic) record.KafkaSettings
 
 // hasOutdatedKafkaSettings ignores the pairs that a setting of the copy overrides, as the target does.
 func (c *comparison) hasOutdatedKafkaSettings(p *pair) bool {
-	want := kafkaconf.FollowWithAppendTime(c.kafkaSettingsOf(p.source), c.configOf(p.source), apiconf.FromNode(p.target))
+	follow := kafkaconf.FollowWithAppendTime
+	if c.link.GetRestore() {
+		follow = kafkaconf.FollowWithFactor
+	}
+	want := follow(c.kafkaSettingsOf(p.source), c.configOf(p.source), apiconf.FromNode(p.target))
 	return string(want) != p.target.GetKafkaSettings()
 }
 

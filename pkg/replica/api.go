@@ -108,6 +108,9 @@ type Config struct {
 	// KeepsSlowLeader reports whether this node keeps leading although it is far slower than its followers. Nil: it hands over.
 	KeepsSlowLeader func() bool
 
+	// IsPassive turns the leader's loops off, so that no record, job or cursor expires, and no periodic job is added.
+	IsPassive bool
+
 	Logger     hclog.Logger
 	Registerer prometheus.Registerer
 }

@@ -33,6 +33,9 @@ func (r *Replica) Erase(ctx context.Context, topic string, erase manifest.Erase)
 	if err != nil {
 		return 0, err
 	}
+	if len(erase.Ranges) > 0 && r.topics.Format() >= entry.Format5 {
+		erase.Time = r.stamp()
+	}
 	v := machine.TooManyJobs
 	for err == nil && v == machine.TooManyJobs { // an entry finishes a limited number of jobs
 		v, err = e.Propose(ctx, entry.Erase(&erase), "erase")

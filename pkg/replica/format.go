@@ -74,7 +74,7 @@ func (e *engine) switchTo(ctx context.Context, term uint64, format int, check fu
 		}
 		// A node that has joined while the others responded might stop at the switch.
 		if slices.Equal(asked, e.peers()) {
-			proposed = e.raft.Apply(entry.SetFormat(format, e.wantedLimits()), 0)
+			proposed = e.raft.Apply(entry.SwitchFormat(format, e.wantedLimits(), e.stamp()), 0)
 		}
 		e.unlockConfiguration()
 	}

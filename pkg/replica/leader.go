@@ -17,6 +17,9 @@ import (
 
 // loops lists the leader's loops. A new one needs its own package, and a line here.
 func (e *engine) loops() []func(context.Context, lead.Node) {
+	if e.cfg.IsPassive {
+		return nil
+	}
 	return []func(context.Context, lead.Node){
 		e.retention.Run,
 		e.ticks.Run,

@@ -31,7 +31,11 @@ func (r *Replica) ChangeMirror(ctx context.Context, c entry.MirrorChange) (machi
 	if err := e.awaitMigration(ctx); err != nil {
 		return 0, err
 	}
-	if c.Op == entry.Bind || c.NeedsTables() {
+	if c.Restore.IsSet && c.Op == entry.Abort {
+		c.Restore.Time = r.stamp()
+	}
+	// A restore may have filled the disk, and its abort frees that space.
+	if c.Op >= entry.Bind && (c.Op == entry.Bind || c.NeedsTables()) {
 		if err := e.space.CheckForConsumers(); err != nil {
 			return 0, err
 		}

@@ -120,6 +120,8 @@ func (e *TopicError) Why() string {
 		return `append-only topics, dead letters and "default" take no transactions, since an abort would leave a hole; use another topic`
 	case machine.TransactionsFull:
 		return "open and aborted transactions fill the cluster's table, or this principal's share of it; retry, or use shorter transactions"
+	case machine.Restoring:
+		return "it is being restored; retry. If logd topic restore no longer runs, repeat it, or end it with -abort"
 	case machine.InUse:
 		return "a queue sends its dead letters there; delete the queue first, which loses its jobs"
 	case machine.TooMany:

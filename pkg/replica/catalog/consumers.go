@@ -165,7 +165,7 @@ type ConsumerView struct {
 	Grew <-chan struct{}
 }
 
-// Consumer returns a cursor or a queue with its topic. Its errors are those of Find, and a
+// Consumer returns a cursor or a queue with its topic. Its errors are those of FindForClient, and a
 // *record.InvalidError for a mirror's copy.
 func (c *Catalog) Consumer(name record.Consumer) (ConsumerView, error) {
 	c.mu.Lock()
@@ -174,6 +174,9 @@ func (c *Catalog) Consumer(name record.Consumer) (ConsumerView, error) {
 	t = t.SeenBy(name)
 	if t.IsCopy() {
 		err = refuseCopy(name)
+	}
+	if refusal := c.checkRestore(name.Topic); refusal != nil {
+		err = refusal
 	}
 	s, exists := c.consumers.Get(namedConsumer{name: name})
 	if err != nil || !exists {

@@ -19,6 +19,40 @@ func (c *Catalog) Links() []machine.Link {
 	return c.links
 }
 
+// TopicRestoreError refuses a client until logd topic restore has finished a topic, or is aborted. The client may retry.
+type TopicRestoreError struct{ Topic string }
+
+func (e *TopicRestoreError) Error() string {
+	return fmt.Sprintf("topic %q is being restored; if logd topic restore no longer runs, repeat it, or end it with -abort", e.Topic)
+}
+
+// CheckRestore returns a *TopicRestoreError while the named topic or partition is being restored, whether it exists or not.
+// A reader would take a part of its records or cursors for all of them. Call it before the lookup that it guards: afterwards,
+// the restore may have ended since a lookup that has found half a topic.
+func (c *Catalog) CheckRestore(name string) error {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	return c.checkRestore(name)
+}
+
+// checkRestore is CheckRestore with mu held.
+func (c *Catalog) checkRestore(name string) error {
+	if machine.IsRestoring(c.links, name) {
+		return &TopicRestoreError{record.BaseTopic(name)}
+	}
+	return nil
+}
+
+// FindForClient is Find with CheckRestore, as of the same moment.
+func (c *Catalog) FindForClient(name string) (Topic, error) {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	if err := c.checkRestore(name); err != nil {
+		return Topic{}, err
+	}
+	return c.find(name)
+}
+
 // refuseCopy returns the error for the use of a cursor or a queue that a mirror would overwrite.
 func refuseCopy(name record.Consumer) error {
 	return &record.InvalidError{Field: "topic", Why: fmt.Sprintf(

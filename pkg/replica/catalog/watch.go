@@ -2,13 +2,16 @@ package catalog
 
 import "github.com/logd-io/logd/pkg/commitlog"
 
-// Watch is Find for a reader that waits for many topics. The channel is closed when the topic may have grown, or is
+// Watch is FindForClient for a reader that waits for many topics. The channel is closed when the topic may have grown, or is
 // deleted.
 func (c *Catalog) Watch(name string) (Topic, <-chan struct{}, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed {
 		return Topic{}, nil, commitlog.ErrClosed
+	}
+	if err := c.checkRestore(name); err != nil {
+		return Topic{}, c.changed.Next(), err
 	}
 	t, err := c.find(name)
 	if s := c.slots[name]; s != nil {

@@ -12,23 +12,24 @@ import (
 
 // Control is a decoded control entry. One field is set, or Cluster and Former.
 type Control struct {
-	Cluster   string
-	Former    string // the cluster that Cluster replaces; "" for none
-	Lowest    record.Position
-	Announced *Announcement
-	Limits    *Limits
-	Format    int // the format that Limits switches to
-	Topic     *TopicChange
-	Floors    []Floor
-	Cuts      []Cut
-	Checked   []CutCheck // only with Cuts
-	Consumer  *ConsumerChange
-	Mirror    *MirrorChange
-	Tick      *Tick
-	Swap      *manifest.Swap
-	Erase     *manifest.Erase
-	Keep      *Keep
-	Bucket    *manifest.Bucket
+	Cluster    string
+	Former     string // the cluster that Cluster replaces; "" for none
+	Lowest     record.Position
+	Announced  *Announcement
+	Limits     *Limits
+	Format     int   // the format that Limits switches to
+	SwitchedAt int64 // the time of a switch to format 5; 0 in a new cluster, and if only Limits change
+	Topic      *TopicChange
+	Floors     []Floor
+	Cuts       []Cut
+	Checked    []CutCheck // only with Cuts
+	Consumer   *ConsumerChange
+	Mirror     *MirrorChange
+	Tick       *Tick
+	Swap       *manifest.Swap
+	Erase      *manifest.Erase
+	Keep       *Keep
+	Bucket     *manifest.Bucket
 
 	Group         *GroupChange
 	GroupDeletion *GroupDeletion

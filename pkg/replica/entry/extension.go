@@ -50,12 +50,18 @@ const (
 
 	// TransactionExtension is a call about a transaction, a part in one, or a topic in which aborts may have left holes.
 	TransactionExtension Extension = "Kafka's transactions"
+
+	// RestoreExtension is a change of the link of a restore.
+	RestoreExtension Extension = "logd topic restore"
+	// erasureTimeExtension is the time by which the table of last erasures remembers one.
+	erasureTimeExtension Extension = "the time of an erasure"
 )
 
 // format5Extensions lists the extensions that need format 5. All others need format 4.
 var format5Extensions = []Extension{
 	LargeExtension, uniqueExtension, skipOverlapExtension, rateBurstExtension, appendTimeExtension,
 	wholeConditionExtension, TombstonesExtension, CheckedCutExtension, CompressionExtension, TransactionExtension,
+	RestoreExtension, erasureTimeExtension,
 }
 
 // Format returns the oldest format that has x. For "", that is the format whose layouts the extensions add to.
@@ -206,6 +212,8 @@ func (c Control) Extension() (_ Extension, topic string) {
 	switch {
 	case c.CutChecks() != nil:
 		return CheckedCutExtension, ""
+	case c.Erase != nil && c.Erase.Time != 0:
+		return erasureTimeExtension, ""
 	case c.Topic != nil:
 		return c.Topic.Extension(), c.Topic.Name
 	case c.Consumer != nil:

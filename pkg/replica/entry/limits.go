@@ -10,7 +10,7 @@ import (
 // The control entries that put limits in force. The first of each type switches the cluster to its format.
 //
 //	format 2      type 5 | max u32 | per minute u32 | no create u8
-//	from format 3 type 10 | format u8 | the message of Limits.Fields
+//	from format 3 type 10 | format u8 | the message of Control.formatFields
 const (
 	controlLimits = 5
 	controlFormat = 10
@@ -79,15 +79,28 @@ func SetFormat(format int, l Limits) []byte {
 	return row.Append([]byte{kindControl, controlFormat, byte(format)}, &l, (*Limits).Fields)
 }
 
+// SwitchFormat is SetFormat for a cluster with a history. Format 5 needs the time, since it cannot date the earlier erasures.
+func SwitchFormat(format int, l Limits, now int64) []byte {
+	if format < Format5 {
+		return SetFormat(format, l)
+	}
+	return row.Append([]byte{kindControl, controlFormat, byte(format)}, &Control{Limits: &l, SwitchedAt: now}, (*Control).formatFields)
+}
+
+func (c *Control) formatFields(codec *row.Codec) {
+	c.Limits.Fields(codec)
+	row.Int(codec, 30, &c.SwitchedAt)
+}
+
 func decodeFormat(body []byte) (Control, error) {
 	f := Fields{Rest: body}
 	c := Control{Format: int(f.U8()), Limits: new(Limits)}
-	err := row.Read(f.Rest, c.Limits, (*Limits).Fields)
+	err := row.Read(f.Rest, &c, (*Control).formatFields)
 	switch {
 	case c.Format > NewestFormat:
 		// This comes first: the limits of a newer format may not parse, and must not be reported as corruption.
 		return Control{}, &unknownKindError{fmt.Sprintf("switch to format %d", c.Format)}
-	case c.Format < FormatTables || err != nil:
+	case c.Format < FormatTables, err != nil, c.Format < Format5 && c.SwitchedAt != 0:
 		return Control{}, fmt.Errorf("%w: limits", ErrMalformed)
 	}
 	return c, nil

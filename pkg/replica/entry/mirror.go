@@ -152,9 +152,16 @@ type MirrorChange struct {
 	Patterns  Patterns // Follow and Seal add these to the link. Promote must list all patterns of the link
 	Bindings  []Binding
 	Consumers []CopiedConsumer
+
+	Restore RestoreChange // from format 5 on
 }
 
+var restoreOps = [...]string{Follow: "begin", Promote: "finish", Abort: "abort"}
+
 func (c *MirrorChange) String() string {
+	if c.Restore.IsSet && c.Op < Bind {
+		return fmt.Sprintf("%s restore %s of topic %s", restoreOps[c.Op], c.Peer, strings.Join(c.Patterns, " "))
+	}
 	if c.Op >= Bind {
 		return fmt.Sprintf("%s cluster %s: %d topics, %d cursors and queues", mirrorOps[c.Op], c.Peer, len(c.Bindings), len(c.Consumers))
 	}
@@ -163,7 +170,7 @@ func (c *MirrorChange) String() string {
 
 // Check returns an error unless nodes can apply the change.
 func (c *MirrorChange) Check() error {
-	errs := []error{identity.CheckCluster(c.Peer), c.Patterns.Check()}
+	errs := []error{identity.CheckCluster(c.Peer), c.Patterns.Check(), c.checkRestore()}
 	for _, b := range c.Bindings {
 		errs = append(errs, (&TopicChange{Op: Start, Name: b.Name, Config: b.Config, KafkaSettings: b.KafkaSettings, First: max(b.First, b.Lowest)}).Check())
 		if b.SourceID == 0 {
@@ -198,6 +205,9 @@ func SizeExtension(largestPart uint32) Extension {
 func (c *MirrorChange) topicExtension() (_ Extension, topic string) {
 	var found finding
 	for _, p := range c.Patterns {
+		if c.Restore.IsSet {
+			found.note(RestoreExtension, p)
+		}
 		found.note(NameExtension(strings.ReplaceAll(p, "*", "x")), p)
 	}
 	for i := range c.Bindings {

@@ -83,7 +83,7 @@ func (k *CopiedConsumer) check() error {
 
 // NeedsTables reports whether only format 3 has such a change.
 func (c *MirrorChange) NeedsTables() bool {
-	return c.Op >= Sync || slices.ContainsFunc(c.Bindings, func(b Binding) bool {
+	return c.Op >= Sync || c.Restore.IsSet || slices.ContainsFunc(c.Bindings, func(b Binding) bool {
 		hasKeys := b.Keys != SourceKeys{} || b.Tombstones != SourceTombstones{}
 		return b.Lowest != 0 || b.KafkaSettings != "" || hasKeys || b.Config != LegacyTopicConfig(b.Config)
 	})
@@ -116,11 +116,16 @@ func (c *MirrorChange) fields(codec *row.Codec) {
 	row.Int(codec, 2, &c.Version)
 	row.List(codec, 3, &c.Consumers, MaxCopiedConsumers, (*CopiedConsumer).fields)
 	row.List(codec, 4, &c.Bindings, MaxCopiedConsumers, (*Binding).fields)
+	row.Message(codec, 5, &c.Restore, (*RestoreChange).fields)
+	if c.Restore.IsSet { // no other change in this layout has the following
+		row.Int(codec, 6, &c.NextID)
+		row.List(codec, 7, &c.Patterns, MaxPatterns, func(p *string, c *row.Codec) { c.String(1, p) })
+	}
 }
 
 func decodeMirrorRow(op MirrorOp, body []byte) (Control, error) {
 	c := &MirrorChange{Op: op &^ opAsRow}
-	if op > LastMirrorOp && op != Bind|opAsRow && op != SkipGap|opAsRow {
+	if op > LastMirrorOp && (op < Follow|opAsRow || op > SkipGap|opAsRow) {
 		return Control{}, &unknownKindError{fmt.Sprintf("change %d of a mirror", op)}
 	}
 	if err := row.Read(body, c, (*MirrorChange).fields); err != nil || !c.NeedsTables() || c.Check() != nil {

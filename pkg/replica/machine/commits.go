@@ -147,6 +147,8 @@ func (s *topics) judgeOffset(t *Topic, commit *entry.GroupCommit, o *entry.Group
 	name := record.Consumer{Topic: t.Name, Name: commit.Group}
 	c := s.consumers.Get(name)
 	switch {
+	case IsRestoring(s.links, t.Name):
+		return Restoring
 	case t.IsCopy():
 		return Mirrored
 	case len(o.Metadata) > record.MaxCommitMetadata:

@@ -16,6 +16,9 @@ func (m *Machine) erase(e *manifest.Erase, result *Result) Verdict {
 	switch {
 	case t == nil && e.Ranges != nil:
 		return NotFound
+	case e.Ranges != nil && IsRestoring(s.links, t.Name):
+		// The restore would bring the records back, or has yet to copy some of them.
+		return Restoring
 	case slices.ContainsFunc(e.Ranges, func(r manifest.Range) bool { return r.From >= r.To || r.To > t.Next }):
 		// A range beyond the topic's end would hide records that are appended later.
 		return NotDelivered
@@ -31,6 +34,9 @@ func (m *Machine) erase(e *manifest.Erase, result *Result) Verdict {
 	s.Changes++
 	if e.Ranges == nil {
 		return Accepted
+	}
+	if e.Time != 0 {
+		s.erased.note(t.Name, e.Time)
 	}
 	if t.HasKeys() && slices.ContainsFunc(e.Ranges, func(r manifest.Range) bool { return r.To == t.Next }) {
 		m.noteErasedEnd(s.byID.Edit(t.ID), t.Next)

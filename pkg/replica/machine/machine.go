@@ -207,6 +207,7 @@ func (m *Machine) applyControl(data []byte, result *Result) (Verdict, error) {
 		// The entry comes from another cluster's log. Going on would mix two histories (I19).
 		err = &identity.MismatchError{Bound: m.Cluster, Got: c.Cluster}
 	case c.Limits != nil:
+		m.adoptErasures(c.SwitchedAt)
 		m.setLimits(c.Format, *c.Limits, result)
 	case c.Bucket != nil:
 		return m.setBucket(*c.Bucket), nil

@@ -23,6 +23,9 @@ type Link struct {
 	Reached uint64 // the index in the peer's log of the newest done that was copied
 	IsExact bool   // the consumers have the done of every copied output, except queues with MayRepeat
 
+	// IsRestore marks the link to the private node of a logd topic restore, from format 5 on. Its only pattern is the topic's name.
+	IsRestore bool
+
 	peerID [16]byte // Peer in binary form
 }
 
@@ -58,14 +61,17 @@ func (m *Machine) Links() []Link {
 	return m.topics.links
 }
 
-// checkWritable returns Sealed or Mirrored if a link keeps clients from writing the topic, else Accepted.
+// checkWritable returns Sealed, Restoring or Mirrored if a link keeps clients from writing the topic, else Accepted.
 func (s *topics) checkWritable(name string) Verdict {
 	v := Accepted
 	for i := range s.links {
 		switch l := &s.links[i]; {
 		case l.State == entry.Seal && l.Patterns.Match(name):
 			return Sealed
-		case l.State == entry.Follow && l.Patterns.Match(name):
+		case l.State != entry.Follow || !l.Patterns.Match(name):
+		case l.IsRestore:
+			v = Restoring
+		case v == Accepted:
 			v = Mirrored
 		}
 	}
@@ -131,6 +137,11 @@ func (m *Machine) changeMirror(c *entry.MirrorChange, result *Result) (v Verdict
 	switch {
 	case c.Peer == m.Cluster:
 		return Conflict
+	case c.Restore.IsSet:
+		return m.changeRestore(l, link, c, result)
+	case c.Op < entry.Bind && l.IsRestore:
+		// logd mirror promote -force would hand half a topic to the clients.
+		return Restoring
 	case c.Op < entry.Bind:
 		return m.changeLink(l, link, c, result)
 	case l.State != entry.Follow:
@@ -162,6 +173,7 @@ func (m *Machine) changeLink(old Link, link int, c *entry.MirrorChange, result *
 	s := m.topics
 	l := old
 	l.Peer, l.State = c.Peer, c.Op
+	l.IsRestore = c.Restore.IsSet
 	l.Patterns = slices.Compact(slices.Sorted(slices.Values(slices.Concat(old.Patterns, c.Patterns))))
 	addedBytes := l.size() - old.size()
 	switch {
@@ -214,6 +226,9 @@ func (m *Machine) bind(link int, b *entry.Binding, skip bool) Verdict {
 	case isPartition(b.Name) && !s.takesPartition(link, b.Name):
 		return NotFound
 	case t == nil:
+	case s.links[link].IsRestore && t.PositionAfter > 0:
+		// An abort deletes the copies, and must lose no record that a client has written.
+		return Conflict
 	case t.Config.PartitionCount() > b.Config.PartitionCount() && !isPartition(b.Name):
 		// After a promotion, producers would send a key to another partition.
 		return Conflict
@@ -312,6 +327,9 @@ func (m *Machine) inheritConfig(t *Topic, b *entry.Binding) {
 	follow := kafkaconf.Follow
 	if m.topics.Format >= entry.Format5 {
 		follow = kafkaconf.FollowWithAppendTime
+	}
+	if m.topics.links[t.Origin.Link].IsRestore { // another cluster has its own replication factor, but this one gets its topic back
+		follow = kafkaconf.FollowWithFactor
 	}
 	if settings := follow(b.KafkaSettings, source, t.Config); settings != t.KafkaSettings {
 		t.KafkaSettings = settings

@@ -28,7 +28,7 @@ type section struct {
 
 // sections returns the tables, by number. Topics must be enabled.
 func (m *Machine) sections() []section {
-	return slices.Concat(m.topicSections(), m.topics.groupSections(), m.topics.transactionSections())
+	return slices.Concat(m.topicSections(), m.topics.groupSections(), m.topics.transactionSections(), m.topics.erasureSections())
 }
 
 func (m *Machine) topicSections() []section {
@@ -160,6 +160,7 @@ func (s *topics) fields(c *row.Codec) {
 	row.Message(c, 9, &s.packs.Head, (*manifest.Head).Fields)
 	row.Int(c, 10, &s.changed)
 	row.Message(c, 11, &s.Outcomes, (*Outcomes).fields)
+	row.Int(c, 12, &s.erased.forgottenUntil)
 }
 
 func (l *Link) fields(c *row.Codec) {
@@ -170,12 +171,13 @@ func (l *Link) fields(c *row.Codec) {
 	row.List(c, 5, &l.Patterns, entry.MaxPatterns, func(p *string, c *row.Codec) { c.String(1, p) })
 	row.Int(c, 6, &l.Reached)
 	c.Bool(7, &l.IsExact)
+	c.Bool(8, &l.IsRestore)
 }
 
 // restoreLink checks and adds a link from a checkpoint.
 func (s *topics) restoreLink(l Link) error {
 	isState := entry.Follow <= l.State && l.State <= entry.Unseal
-	if identity.CheckCluster(l.Peer) != nil || !isState || l.Patterns.Check() != nil {
+	if identity.CheckCluster(l.Peer) != nil || !isState || l.Patterns.Check() != nil || l.IsRestore && len(l.Patterns) != 1 {
 		return fmt.Errorf("link to %.40q", l.Peer)
 	}
 	l.peerID = entry.PackUUID(l.Peer)

@@ -91,14 +91,15 @@ type topics struct {
 	runSums      runSums
 	groups       *groups
 	transactions *transactions
-	changed      uint64 // with a bucket, the last entry that a restore point should have
+	erased       lastErasures // empty before format 5
+	changed      uint64       // with a bucket, the last entry that a restore point should have
 }
 
 func newTopics() *topics {
 	return &topics{
 		byID: table.New(topicSchema), consumers: table.New(consumerSchema), requestIDs: requestid.New(),
 		ids: make(map[string]uint64), floors: NewFloorIndex(), shares: make(map[uint64]usage), groups: newGroups(),
-		transactions: newTransactions(),
+		transactions: newTransactions(), erased: lastErasures{byName: table.New(lastErasureSchema)},
 	}
 }
 
@@ -266,7 +267,7 @@ func (m *Machine) changeTopic(c *entry.TopicChange, result *Result) Verdict {
 func (m *Machine) createTopic(c *entry.TopicChange) Verdict {
 	s := m.topics
 	switch v := s.checkWritable(c.Name); {
-	case c.IsImplicit && v != Accepted:
+	case v == Restoring, c.IsImplicit && v != Accepted:
 		return v
 	case c.IsImplicit && s.isDeleted(c.Name, c.Time):
 		return Deleted
@@ -355,6 +356,14 @@ func (m *Machine) deleteTopic(c *entry.TopicChange, result *Result) Verdict {
 			return InUse
 		}
 	}
+	m.removeTopic(c, result)
+	return Accepted
+}
+
+// removeTopic carries out a deletion.
+func (m *Machine) removeTopic(c *entry.TopicChange, result *Result) {
+	s := m.topics
+	rows := s.rowsOf(c.Name)
 	for _, t := range rows {
 		if t.IsCopy() { // its next copy catches up separately
 			s.doubt(int(t.Origin.Link))
@@ -375,5 +384,4 @@ func (m *Machine) deleteTopic(c *entry.TopicChange, result *Result) Verdict {
 	if s.Format < entry.FormatTables || freesSpace {
 		m.raiseFloors()
 	}
-	return Accepted
 }

@@ -222,6 +222,8 @@ func (m *Machine) addPartitions(c *entry.TransactionCall, x TransactionalID, res
 func (s *topics) judgeEnrolment(name string) Verdict {
 	t := s.byName(name)
 	switch {
+	case IsRestoring(s.links, name):
+		return Restoring
 	case t == nil:
 		return NotFound
 	case !t.TakesTransactions():

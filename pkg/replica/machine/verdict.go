@@ -81,6 +81,8 @@ const (
 	TransactionTooLarge // a limit of one transaction is reached
 	RefusesTransactions // the topic cannot have holes
 	HasOpenRecords      // the change must wait for the end of a transaction
+
+	Restoring // logd topic restore has not finished the topic
 )
 
 var verdictNames = [...]string{
@@ -104,6 +106,7 @@ var verdictNames = [...]string{
 	OldTicket: "old ticket", PreviousEpoch: "previous epoch", NotInTransaction: "not in a transaction",
 	TransactionsFull: "transactions full", TransactionTooLarge: "transaction too large",
 	RefusesTransactions: "refuses transactions", HasOpenRecords: "has open records",
+	Restoring: "being restored",
 }
 
 // String returns the name that inspect commands show.

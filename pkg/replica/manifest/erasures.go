@@ -28,13 +28,15 @@ func (r *Range) fields(c *row.Codec) {
 type Erase struct {
 	Topic     uint64
 	Ranges    []Range
-	KeepsKeys bool // the state machine sets it; no entry has it
+	KeepsKeys bool  // the state machine sets it; no entry has it
+	Time      int64 // of the leader, in unix ns; from format 5 on, and only with ranges
 }
 
 // Fields is the stored form of an Erase.
 func (e *Erase) Fields(c *row.Codec) {
 	row.Int(c, 1, &e.Topic)
 	row.List(c, 2, &e.Ranges, MaxRanges, (*Range).fields)
+	row.Int(c, 3, &e.Time)
 }
 
 // Erasure is a range of records that read as placeholders, though files may still hold them.

@@ -152,7 +152,9 @@ type DescribeRequest struct {
 	// For QUEUE_DETAIL_PAGES: the target's queues, as it has described them with their sums.
 	Held []*MirrorQueue `protobuf:"bytes,6,rep,name=held,proto3" json:"held,omitempty"`
 	// The newest format that both the caller and its target can store. 0: at most 3.
-	Format        uint32 `protobuf:"varint,7,opt,name=format,proto3" json:"format,omitempty"`
+	Format uint32 `protobuf:"varint,7,opt,name=format,proto3" json:"format,omitempty"`
+	// The name of a topic for Description.last_erasure. The topic need not exist.
+	ErasuresOf    string `protobuf:"bytes,8,opt,name=erasures_of,json=erasuresOf,proto3" json:"erasures_of,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -234,6 +236,13 @@ func (x *DescribeRequest) GetFormat() uint32 {
 		return x.Format
 	}
 	return 0
+}
+
+func (x *DescribeRequest) GetErasuresOf() string {
+	if x != nil {
+		return x.ErasuresOf
+	}
+	return ""
 }
 
 // MirrorQueue is a queue in format 3. Further messages with the same head add sums.
@@ -326,7 +335,9 @@ type Description struct {
 	// topics is the state just after the entry at version.
 	Format uint32 `protobuf:"varint,8,opt,name=format,proto3" json:"format,omitempty"`
 	// The topics' changes were too large. The next description has further ones.
-	Partial       bool `protobuf:"varint,9,opt,name=partial,proto3" json:"partial,omitempty"`
+	Partial bool `protobuf:"varint,9,opt,name=partial,proto3" json:"partial,omitempty"`
+	// Set if the request has erasures_of. Formats before 5 remember no erasures.
+	LastErasure   *LastErasure `protobuf:"bytes,10,opt,name=last_erasure,json=lastErasure,proto3" json:"last_erasure,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -424,23 +435,87 @@ func (x *Description) GetPartial() bool {
 	return false
 }
 
+func (x *Description) GetLastErasure() *LastErasure {
+	if x != nil {
+		return x.LastErasure
+	}
+	return nil
+}
+
+// LastErasure says when records were last erased under a topic's name, or that of its dead letters.
+type LastErasure struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// 0: never.
+	UnixNano int64 `protobuf:"varint,1,opt,name=unix_nano,json=unixNano,proto3" json:"unix_nano,omitempty"`
+	// The cluster knows only that no erasure came after unix_nano.
+	Forgotten     bool `protobuf:"varint,2,opt,name=forgotten,proto3" json:"forgotten,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LastErasure) Reset() {
+	*x = LastErasure{}
+	mi := &file_node_v1_mirror_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LastErasure) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LastErasure) ProtoMessage() {}
+
+func (x *LastErasure) ProtoReflect() protoreflect.Message {
+	mi := &file_node_v1_mirror_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LastErasure.ProtoReflect.Descriptor instead.
+func (*LastErasure) Descriptor() ([]byte, []int) {
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *LastErasure) GetUnixNano() int64 {
+	if x != nil {
+		return x.UnixNano
+	}
+	return 0
+}
+
+func (x *LastErasure) GetForgotten() bool {
+	if x != nil {
+		return x.Forgotten
+	}
+	return false
+}
+
 // MirrorLink is a `link` of docs/format.md.
 type MirrorLink struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Peer          string                 `protobuf:"bytes,1,opt,name=peer,proto3" json:"peer,omitempty"`
-	State         uint32                 `protobuf:"varint,2,opt,name=state,proto3" json:"state,omitempty"`
-	Patterns      []string               `protobuf:"bytes,3,rep,name=patterns,proto3" json:"patterns,omitempty"`
-	NextTopicId   uint64                 `protobuf:"varint,4,opt,name=next_topic_id,json=nextTopicId,proto3" json:"next_topic_id,omitempty"`
-	Version       uint64                 `protobuf:"varint,5,opt,name=version,proto3" json:"version,omitempty"`
-	Reached       uint64                 `protobuf:"varint,6,opt,name=reached,proto3" json:"reached,omitempty"`
-	Exact         bool                   `protobuf:"varint,7,opt,name=exact,proto3" json:"exact,omitempty"`
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Peer        string                 `protobuf:"bytes,1,opt,name=peer,proto3" json:"peer,omitempty"`
+	State       uint32                 `protobuf:"varint,2,opt,name=state,proto3" json:"state,omitempty"`
+	Patterns    []string               `protobuf:"bytes,3,rep,name=patterns,proto3" json:"patterns,omitempty"`
+	NextTopicId uint64                 `protobuf:"varint,4,opt,name=next_topic_id,json=nextTopicId,proto3" json:"next_topic_id,omitempty"`
+	Version     uint64                 `protobuf:"varint,5,opt,name=version,proto3" json:"version,omitempty"`
+	Reached     uint64                 `protobuf:"varint,6,opt,name=reached,proto3" json:"reached,omitempty"`
+	Exact       bool                   `protobuf:"varint,7,opt,name=exact,proto3" json:"exact,omitempty"`
+	// The link belongs to a logd topic restore. Its only pattern is the topic's name.
+	Restore       bool `protobuf:"varint,8,opt,name=restore,proto3" json:"restore,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *MirrorLink) Reset() {
 	*x = MirrorLink{}
-	mi := &file_node_v1_mirror_proto_msgTypes[3]
+	mi := &file_node_v1_mirror_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -452,7 +527,7 @@ func (x *MirrorLink) String() string {
 func (*MirrorLink) ProtoMessage() {}
 
 func (x *MirrorLink) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_mirror_proto_msgTypes[3]
+	mi := &file_node_v1_mirror_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -465,7 +540,7 @@ func (x *MirrorLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorLink.ProtoReflect.Descriptor instead.
 func (*MirrorLink) Descriptor() ([]byte, []int) {
-	return file_node_v1_mirror_proto_rawDescGZIP(), []int{3}
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *MirrorLink) GetPeer() string {
@@ -513,6 +588,13 @@ func (x *MirrorLink) GetReached() uint64 {
 func (x *MirrorLink) GetExact() bool {
 	if x != nil {
 		return x.Exact
+	}
+	return false
+}
+
+func (x *MirrorLink) GetRestore() bool {
+	if x != nil {
+		return x.Restore
 	}
 	return false
 }
@@ -572,13 +654,15 @@ type MirrorTopic struct {
 	// From format 5 on: a transaction has used it, so it may have holes.
 	HasTransactions bool               `protobuf:"varint,32,opt,name=has_transactions,json=hasTransactions,proto3" json:"has_transactions,omitempty"`
 	Open            []*OpenTransaction `protobuf:"bytes,33,rep,name=open,proto3" json:"open,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The leader's configuration has a topic block of this name, so the topic cannot be deleted.
+	Declared      bool `protobuf:"varint,34,opt,name=declared,proto3" json:"declared,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *MirrorTopic) Reset() {
 	*x = MirrorTopic{}
-	mi := &file_node_v1_mirror_proto_msgTypes[4]
+	mi := &file_node_v1_mirror_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -590,7 +674,7 @@ func (x *MirrorTopic) String() string {
 func (*MirrorTopic) ProtoMessage() {}
 
 func (x *MirrorTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_mirror_proto_msgTypes[4]
+	mi := &file_node_v1_mirror_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -603,7 +687,7 @@ func (x *MirrorTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorTopic.ProtoReflect.Descriptor instead.
 func (*MirrorTopic) Descriptor() ([]byte, []int) {
-	return file_node_v1_mirror_proto_rawDescGZIP(), []int{4}
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *MirrorTopic) GetName() string {
@@ -837,6 +921,13 @@ func (x *MirrorTopic) GetOpen() []*OpenTransaction {
 	return nil
 }
 
+func (x *MirrorTopic) GetDeclared() bool {
+	if x != nil {
+		return x.Declared
+	}
+	return false
+}
+
 // MirrorCompaction is how far a topic with keys is compacted.
 type MirrorCompaction struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -859,7 +950,7 @@ type MirrorCompaction struct {
 
 func (x *MirrorCompaction) Reset() {
 	*x = MirrorCompaction{}
-	mi := &file_node_v1_mirror_proto_msgTypes[5]
+	mi := &file_node_v1_mirror_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -871,7 +962,7 @@ func (x *MirrorCompaction) String() string {
 func (*MirrorCompaction) ProtoMessage() {}
 
 func (x *MirrorCompaction) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_mirror_proto_msgTypes[5]
+	mi := &file_node_v1_mirror_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -884,7 +975,7 @@ func (x *MirrorCompaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorCompaction.ProtoReflect.Descriptor instead.
 func (*MirrorCompaction) Descriptor() ([]byte, []int) {
-	return file_node_v1_mirror_proto_rawDescGZIP(), []int{5}
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *MirrorCompaction) GetClean() uint64 {
@@ -971,7 +1062,7 @@ type MirrorOrigin struct {
 
 func (x *MirrorOrigin) Reset() {
 	*x = MirrorOrigin{}
-	mi := &file_node_v1_mirror_proto_msgTypes[6]
+	mi := &file_node_v1_mirror_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -983,7 +1074,7 @@ func (x *MirrorOrigin) String() string {
 func (*MirrorOrigin) ProtoMessage() {}
 
 func (x *MirrorOrigin) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_mirror_proto_msgTypes[6]
+	mi := &file_node_v1_mirror_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -996,7 +1087,7 @@ func (x *MirrorOrigin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorOrigin.ProtoReflect.Descriptor instead.
 func (*MirrorOrigin) Descriptor() ([]byte, []int) {
-	return file_node_v1_mirror_proto_rawDescGZIP(), []int{6}
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *MirrorOrigin) GetClusterId() string {
@@ -1154,7 +1245,7 @@ type ReadRequest struct {
 
 func (x *ReadRequest) Reset() {
 	*x = ReadRequest{}
-	mi := &file_node_v1_mirror_proto_msgTypes[7]
+	mi := &file_node_v1_mirror_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1166,7 +1257,7 @@ func (x *ReadRequest) String() string {
 func (*ReadRequest) ProtoMessage() {}
 
 func (x *ReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_mirror_proto_msgTypes[7]
+	mi := &file_node_v1_mirror_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1179,7 +1270,7 @@ func (x *ReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRequest.ProtoReflect.Descriptor instead.
 func (*ReadRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_mirror_proto_rawDescGZIP(), []int{7}
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ReadRequest) GetClusterId() string {
@@ -1265,7 +1356,7 @@ type ReadResponse struct {
 
 func (x *ReadResponse) Reset() {
 	*x = ReadResponse{}
-	mi := &file_node_v1_mirror_proto_msgTypes[8]
+	mi := &file_node_v1_mirror_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1277,7 +1368,7 @@ func (x *ReadResponse) String() string {
 func (*ReadResponse) ProtoMessage() {}
 
 func (x *ReadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_mirror_proto_msgTypes[8]
+	mi := &file_node_v1_mirror_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1290,7 +1381,7 @@ func (x *ReadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadResponse.ProtoReflect.Descriptor instead.
 func (*ReadResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_mirror_proto_rawDescGZIP(), []int{8}
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ReadResponse) GetTopics() []*MirrorTopic {
@@ -1337,7 +1428,7 @@ type MirrorBatch struct {
 
 func (x *MirrorBatch) Reset() {
 	*x = MirrorBatch{}
-	mi := &file_node_v1_mirror_proto_msgTypes[9]
+	mi := &file_node_v1_mirror_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1349,7 +1440,7 @@ func (x *MirrorBatch) String() string {
 func (*MirrorBatch) ProtoMessage() {}
 
 func (x *MirrorBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_mirror_proto_msgTypes[9]
+	mi := &file_node_v1_mirror_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1362,7 +1453,7 @@ func (x *MirrorBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorBatch.ProtoReflect.Descriptor instead.
 func (*MirrorBatch) Descriptor() ([]byte, []int) {
-	return file_node_v1_mirror_proto_rawDescGZIP(), []int{9}
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *MirrorBatch) GetTopic() string {
@@ -1462,7 +1553,7 @@ type CopyRequest struct {
 
 func (x *CopyRequest) Reset() {
 	*x = CopyRequest{}
-	mi := &file_node_v1_mirror_proto_msgTypes[10]
+	mi := &file_node_v1_mirror_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1474,7 +1565,7 @@ func (x *CopyRequest) String() string {
 func (*CopyRequest) ProtoMessage() {}
 
 func (x *CopyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_mirror_proto_msgTypes[10]
+	mi := &file_node_v1_mirror_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1487,7 +1578,7 @@ func (x *CopyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyRequest.ProtoReflect.Descriptor instead.
 func (*CopyRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_mirror_proto_rawDescGZIP(), []int{10}
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *CopyRequest) GetSource() string {
@@ -1519,7 +1610,7 @@ type CopyResponse struct {
 
 func (x *CopyResponse) Reset() {
 	*x = CopyResponse{}
-	mi := &file_node_v1_mirror_proto_msgTypes[11]
+	mi := &file_node_v1_mirror_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1531,7 +1622,7 @@ func (x *CopyResponse) String() string {
 func (*CopyResponse) ProtoMessage() {}
 
 func (x *CopyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_mirror_proto_msgTypes[11]
+	mi := &file_node_v1_mirror_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1544,7 +1635,7 @@ func (x *CopyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyResponse.ProtoReflect.Descriptor instead.
 func (*CopyResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_mirror_proto_rawDescGZIP(), []int{11}
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{12}
 }
 
 type MirrorChangeRequest struct {
@@ -1559,7 +1650,7 @@ type MirrorChangeRequest struct {
 
 func (x *MirrorChangeRequest) Reset() {
 	*x = MirrorChangeRequest{}
-	mi := &file_node_v1_mirror_proto_msgTypes[12]
+	mi := &file_node_v1_mirror_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1571,7 +1662,7 @@ func (x *MirrorChangeRequest) String() string {
 func (*MirrorChangeRequest) ProtoMessage() {}
 
 func (x *MirrorChangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_mirror_proto_msgTypes[12]
+	mi := &file_node_v1_mirror_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1584,7 +1675,7 @@ func (x *MirrorChangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorChangeRequest.ProtoReflect.Descriptor instead.
 func (*MirrorChangeRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_mirror_proto_rawDescGZIP(), []int{12}
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *MirrorChangeRequest) GetClusterId() string {
@@ -1612,7 +1703,7 @@ type MirrorChangeResponse struct {
 
 func (x *MirrorChangeResponse) Reset() {
 	*x = MirrorChangeResponse{}
-	mi := &file_node_v1_mirror_proto_msgTypes[13]
+	mi := &file_node_v1_mirror_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1624,7 +1715,7 @@ func (x *MirrorChangeResponse) String() string {
 func (*MirrorChangeResponse) ProtoMessage() {}
 
 func (x *MirrorChangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_mirror_proto_msgTypes[13]
+	mi := &file_node_v1_mirror_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1637,7 +1728,7 @@ func (x *MirrorChangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorChangeResponse.ProtoReflect.Descriptor instead.
 func (*MirrorChangeResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_mirror_proto_rawDescGZIP(), []int{13}
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *MirrorChangeResponse) GetRefusal() string {
@@ -1657,7 +1748,7 @@ type StartTopicRequest struct {
 
 func (x *StartTopicRequest) Reset() {
 	*x = StartTopicRequest{}
-	mi := &file_node_v1_mirror_proto_msgTypes[14]
+	mi := &file_node_v1_mirror_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1669,7 +1760,7 @@ func (x *StartTopicRequest) String() string {
 func (*StartTopicRequest) ProtoMessage() {}
 
 func (x *StartTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_mirror_proto_msgTypes[14]
+	mi := &file_node_v1_mirror_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1682,7 +1773,7 @@ func (x *StartTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartTopicRequest.ProtoReflect.Descriptor instead.
 func (*StartTopicRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_mirror_proto_rawDescGZIP(), []int{14}
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *StartTopicRequest) GetTopic() string {
@@ -1707,7 +1798,7 @@ type StartTopicResponse struct {
 
 func (x *StartTopicResponse) Reset() {
 	*x = StartTopicResponse{}
-	mi := &file_node_v1_mirror_proto_msgTypes[15]
+	mi := &file_node_v1_mirror_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1719,7 +1810,7 @@ func (x *StartTopicResponse) String() string {
 func (*StartTopicResponse) ProtoMessage() {}
 
 func (x *StartTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_mirror_proto_msgTypes[15]
+	mi := &file_node_v1_mirror_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1732,7 +1823,7 @@ func (x *StartTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartTopicResponse.ProtoReflect.Descriptor instead.
 func (*StartTopicResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_mirror_proto_rawDescGZIP(), []int{15}
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{16}
 }
 
 // AwaitedTransaction is a transaction that is open in a copy.
@@ -1747,7 +1838,7 @@ type AwaitedTransaction struct {
 
 func (x *AwaitedTransaction) Reset() {
 	*x = AwaitedTransaction{}
-	mi := &file_node_v1_mirror_proto_msgTypes[16]
+	mi := &file_node_v1_mirror_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1759,7 +1850,7 @@ func (x *AwaitedTransaction) String() string {
 func (*AwaitedTransaction) ProtoMessage() {}
 
 func (x *AwaitedTransaction) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_mirror_proto_msgTypes[16]
+	mi := &file_node_v1_mirror_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1772,7 +1863,7 @@ func (x *AwaitedTransaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwaitedTransaction.ProtoReflect.Descriptor instead.
 func (*AwaitedTransaction) Descriptor() ([]byte, []int) {
-	return file_node_v1_mirror_proto_rawDescGZIP(), []int{16}
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *AwaitedTransaction) GetTopicId() uint64 {
@@ -1793,7 +1884,7 @@ var File_node_v1_mirror_proto protoreflect.FileDescriptor
 
 const file_node_v1_mirror_proto_rawDesc = "" +
 	"\n" +
-	"\x14node/v1/mirror.proto\x12\anode.v1\x1a\x12node/v1/node.proto\"\xb5\x03\n" +
+	"\x14node/v1/mirror.proto\x12\anode.v1\x1a\x12node/v1/node.proto\"\xd6\x03\n" +
 	"\x0fDescribeRequest\x12\x1a\n" +
 	"\bpatterns\x18\x01 \x03(\tR\bpatterns\x12<\n" +
 	"\x06copied\x18\x02 \x03(\v2$.node.v1.DescribeRequest.CopiedEntryR\x06copied\x129\n" +
@@ -1802,7 +1893,9 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"page_bytes\x18\x04 \x01(\rR\tpageBytes\x127\n" +
 	"\fqueue_detail\x18\x05 \x01(\x0e2\x14.node.v1.QueueDetailR\vqueueDetail\x12(\n" +
 	"\x04held\x18\x06 \x03(\v2\x14.node.v1.MirrorQueueR\x04held\x12\x16\n" +
-	"\x06format\x18\a \x01(\rR\x06format\x1a9\n" +
+	"\x06format\x18\a \x01(\rR\x06format\x12\x1f\n" +
+	"\verasures_of\x18\b \x01(\tR\n" +
+	"erasuresOf\x1a9\n" +
 	"\vCopiedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\x1a8\n" +
@@ -1817,7 +1910,7 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\x04sums\x18\x04 \x03(\v2\x1e.node.v1.MirrorQueue.SumsEntryR\x04sums\x1a7\n" +
 	"\tSumsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x06R\x05value:\x028\x01\"\xaf\x02\n" +
+	"\x05value\x18\x02 \x01(\x06R\x05value:\x028\x01\"\xe8\x02\n" +
 	"\vDescription\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x18\n" +
@@ -1828,7 +1921,12 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\x06topics\x18\x06 \x03(\v2\x14.node.v1.MirrorTopicR\x06topics\x12\x1c\n" +
 	"\taddresses\x18\a \x03(\tR\taddresses\x12\x16\n" +
 	"\x06format\x18\b \x01(\rR\x06format\x12\x18\n" +
-	"\apartial\x18\t \x01(\bR\apartial\"\xc0\x01\n" +
+	"\apartial\x18\t \x01(\bR\apartial\x127\n" +
+	"\flast_erasure\x18\n" +
+	" \x01(\v2\x14.node.v1.LastErasureR\vlastErasure\"H\n" +
+	"\vLastErasure\x12\x1b\n" +
+	"\tunix_nano\x18\x01 \x01(\x03R\bunixNano\x12\x1c\n" +
+	"\tforgotten\x18\x02 \x01(\bR\tforgotten\"\xda\x01\n" +
 	"\n" +
 	"MirrorLink\x12\x12\n" +
 	"\x04peer\x18\x01 \x01(\tR\x04peer\x12\x14\n" +
@@ -1837,8 +1935,8 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\rnext_topic_id\x18\x04 \x01(\x04R\vnextTopicId\x12\x18\n" +
 	"\aversion\x18\x05 \x01(\x04R\aversion\x12\x18\n" +
 	"\areached\x18\x06 \x01(\x04R\areached\x12\x14\n" +
-	"\x05exact\x18\a \x01(\bR\x05exact\"\xf0\n" +
-	"\n" +
+	"\x05exact\x18\a \x01(\bR\x05exact\x12\x18\n" +
+	"\arestore\x18\b \x01(\bR\arestore\"\x8c\v\n" +
 	"\vMirrorTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x16\n" +
@@ -1878,7 +1976,8 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\x0erevived_before\x18\x1d \x01(\x04R\rrevivedBefore\x12 \n" +
 	"\vcompression\x18\x1f \x01(\rR\vcompression\x12)\n" +
 	"\x10has_transactions\x18  \x01(\bR\x0fhasTransactions\x12,\n" +
-	"\x04open\x18! \x03(\v2\x18.node.v1.OpenTransactionR\x04open\x1a?\n" +
+	"\x04open\x18! \x03(\v2\x18.node.v1.OpenTransactionR\x04open\x12\x1a\n" +
+	"\bdeclared\x18\" \x01(\bR\bdeclared\x1a?\n" +
 	"\x11CursorCleansEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\x1a@\n" +
@@ -2016,84 +2115,86 @@ func file_node_v1_mirror_proto_rawDescGZIP() []byte {
 }
 
 var file_node_v1_mirror_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_node_v1_mirror_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
+var file_node_v1_mirror_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_node_v1_mirror_proto_goTypes = []any{
 	(QueueDetail)(0),             // 0: node.v1.QueueDetail
 	(GapRule)(0),                 // 1: node.v1.GapRule
 	(*DescribeRequest)(nil),      // 2: node.v1.DescribeRequest
 	(*MirrorQueue)(nil),          // 3: node.v1.MirrorQueue
 	(*Description)(nil),          // 4: node.v1.Description
-	(*MirrorLink)(nil),           // 5: node.v1.MirrorLink
-	(*MirrorTopic)(nil),          // 6: node.v1.MirrorTopic
-	(*MirrorCompaction)(nil),     // 7: node.v1.MirrorCompaction
-	(*MirrorOrigin)(nil),         // 8: node.v1.MirrorOrigin
-	(*ReadRequest)(nil),          // 9: node.v1.ReadRequest
-	(*ReadResponse)(nil),         // 10: node.v1.ReadResponse
-	(*MirrorBatch)(nil),          // 11: node.v1.MirrorBatch
-	(*CopyRequest)(nil),          // 12: node.v1.CopyRequest
-	(*CopyResponse)(nil),         // 13: node.v1.CopyResponse
-	(*MirrorChangeRequest)(nil),  // 14: node.v1.MirrorChangeRequest
-	(*MirrorChangeResponse)(nil), // 15: node.v1.MirrorChangeResponse
-	(*StartTopicRequest)(nil),    // 16: node.v1.StartTopicRequest
-	(*StartTopicResponse)(nil),   // 17: node.v1.StartTopicResponse
-	(*AwaitedTransaction)(nil),   // 18: node.v1.AwaitedTransaction
-	nil,                          // 19: node.v1.DescribeRequest.CopiedEntry
-	nil,                          // 20: node.v1.DescribeRequest.DatedEntry
-	nil,                          // 21: node.v1.MirrorQueue.SumsEntry
-	nil,                          // 22: node.v1.MirrorTopic.CursorCleansEntry
-	nil,                          // 23: node.v1.MirrorTopic.CursorCommitsEntry
-	nil,                          // 24: node.v1.ReadRequest.OffsetsEntry
-	nil,                          // 25: node.v1.ReadRequest.GapsEntry
-	nil,                          // 26: node.v1.ReadRequest.CleansEntry
-	nil,                          // 27: node.v1.CopyRequest.CleansEntry
-	(*OpenTransaction)(nil),      // 28: node.v1.OpenTransaction
+	(*LastErasure)(nil),          // 5: node.v1.LastErasure
+	(*MirrorLink)(nil),           // 6: node.v1.MirrorLink
+	(*MirrorTopic)(nil),          // 7: node.v1.MirrorTopic
+	(*MirrorCompaction)(nil),     // 8: node.v1.MirrorCompaction
+	(*MirrorOrigin)(nil),         // 9: node.v1.MirrorOrigin
+	(*ReadRequest)(nil),          // 10: node.v1.ReadRequest
+	(*ReadResponse)(nil),         // 11: node.v1.ReadResponse
+	(*MirrorBatch)(nil),          // 12: node.v1.MirrorBatch
+	(*CopyRequest)(nil),          // 13: node.v1.CopyRequest
+	(*CopyResponse)(nil),         // 14: node.v1.CopyResponse
+	(*MirrorChangeRequest)(nil),  // 15: node.v1.MirrorChangeRequest
+	(*MirrorChangeResponse)(nil), // 16: node.v1.MirrorChangeResponse
+	(*StartTopicRequest)(nil),    // 17: node.v1.StartTopicRequest
+	(*StartTopicResponse)(nil),   // 18: node.v1.StartTopicResponse
+	(*AwaitedTransaction)(nil),   // 19: node.v1.AwaitedTransaction
+	nil,                          // 20: node.v1.DescribeRequest.CopiedEntry
+	nil,                          // 21: node.v1.DescribeRequest.DatedEntry
+	nil,                          // 22: node.v1.MirrorQueue.SumsEntry
+	nil,                          // 23: node.v1.MirrorTopic.CursorCleansEntry
+	nil,                          // 24: node.v1.MirrorTopic.CursorCommitsEntry
+	nil,                          // 25: node.v1.ReadRequest.OffsetsEntry
+	nil,                          // 26: node.v1.ReadRequest.GapsEntry
+	nil,                          // 27: node.v1.ReadRequest.CleansEntry
+	nil,                          // 28: node.v1.CopyRequest.CleansEntry
+	(*OpenTransaction)(nil),      // 29: node.v1.OpenTransaction
 }
 var file_node_v1_mirror_proto_depIdxs = []int32{
-	19, // 0: node.v1.DescribeRequest.copied:type_name -> node.v1.DescribeRequest.CopiedEntry
-	20, // 1: node.v1.DescribeRequest.dated:type_name -> node.v1.DescribeRequest.DatedEntry
+	20, // 0: node.v1.DescribeRequest.copied:type_name -> node.v1.DescribeRequest.CopiedEntry
+	21, // 1: node.v1.DescribeRequest.dated:type_name -> node.v1.DescribeRequest.DatedEntry
 	0,  // 2: node.v1.DescribeRequest.queue_detail:type_name -> node.v1.QueueDetail
 	3,  // 3: node.v1.DescribeRequest.held:type_name -> node.v1.MirrorQueue
-	21, // 4: node.v1.MirrorQueue.sums:type_name -> node.v1.MirrorQueue.SumsEntry
-	5,  // 5: node.v1.Description.links:type_name -> node.v1.MirrorLink
-	6,  // 6: node.v1.Description.topics:type_name -> node.v1.MirrorTopic
-	8,  // 7: node.v1.MirrorTopic.origin:type_name -> node.v1.MirrorOrigin
-	3,  // 8: node.v1.MirrorTopic.queues:type_name -> node.v1.MirrorQueue
-	7,  // 9: node.v1.MirrorTopic.compaction:type_name -> node.v1.MirrorCompaction
-	22, // 10: node.v1.MirrorTopic.cursor_cleans:type_name -> node.v1.MirrorTopic.CursorCleansEntry
-	23, // 11: node.v1.MirrorTopic.cursor_commits:type_name -> node.v1.MirrorTopic.CursorCommitsEntry
-	28, // 12: node.v1.MirrorTopic.open:type_name -> node.v1.OpenTransaction
-	24, // 13: node.v1.ReadRequest.offsets:type_name -> node.v1.ReadRequest.OffsetsEntry
-	25, // 14: node.v1.ReadRequest.gaps:type_name -> node.v1.ReadRequest.GapsEntry
-	26, // 15: node.v1.ReadRequest.cleans:type_name -> node.v1.ReadRequest.CleansEntry
-	18, // 16: node.v1.ReadRequest.awaited:type_name -> node.v1.AwaitedTransaction
-	6,  // 17: node.v1.ReadResponse.topics:type_name -> node.v1.MirrorTopic
-	11, // 18: node.v1.ReadResponse.batches:type_name -> node.v1.MirrorBatch
-	28, // 19: node.v1.MirrorBatch.transaction:type_name -> node.v1.OpenTransaction
-	11, // 20: node.v1.CopyRequest.batches:type_name -> node.v1.MirrorBatch
-	27, // 21: node.v1.CopyRequest.cleans:type_name -> node.v1.CopyRequest.CleansEntry
-	28, // 22: node.v1.AwaitedTransaction.transaction:type_name -> node.v1.OpenTransaction
-	1,  // 23: node.v1.ReadRequest.GapsEntry.value:type_name -> node.v1.GapRule
-	2,  // 24: node.v1.Mirror.Describe:input_type -> node.v1.DescribeRequest
-	9,  // 25: node.v1.Mirror.Read:input_type -> node.v1.ReadRequest
-	2,  // 26: node.v1.Mirror.DescribePages:input_type -> node.v1.DescribeRequest
-	9,  // 27: node.v1.Mirror.ReadPages:input_type -> node.v1.ReadRequest
-	12, // 28: node.v1.Mirror.Copy:input_type -> node.v1.CopyRequest
-	14, // 29: node.v1.Mirror.ChangeLink:input_type -> node.v1.MirrorChangeRequest
-	14, // 30: node.v1.Mirror.ChangeCopies:input_type -> node.v1.MirrorChangeRequest
-	16, // 31: node.v1.Mirror.StartTopic:input_type -> node.v1.StartTopicRequest
-	4,  // 32: node.v1.Mirror.Describe:output_type -> node.v1.Description
-	10, // 33: node.v1.Mirror.Read:output_type -> node.v1.ReadResponse
-	4,  // 34: node.v1.Mirror.DescribePages:output_type -> node.v1.Description
-	10, // 35: node.v1.Mirror.ReadPages:output_type -> node.v1.ReadResponse
-	13, // 36: node.v1.Mirror.Copy:output_type -> node.v1.CopyResponse
-	15, // 37: node.v1.Mirror.ChangeLink:output_type -> node.v1.MirrorChangeResponse
-	15, // 38: node.v1.Mirror.ChangeCopies:output_type -> node.v1.MirrorChangeResponse
-	17, // 39: node.v1.Mirror.StartTopic:output_type -> node.v1.StartTopicResponse
-	32, // [32:40] is the sub-list for method output_type
-	24, // [24:32] is the sub-list for method input_type
-	24, // [24:24] is the sub-list for extension type_name
-	24, // [24:24] is the sub-list for extension extendee
-	0,  // [0:24] is the sub-list for field type_name
+	22, // 4: node.v1.MirrorQueue.sums:type_name -> node.v1.MirrorQueue.SumsEntry
+	6,  // 5: node.v1.Description.links:type_name -> node.v1.MirrorLink
+	7,  // 6: node.v1.Description.topics:type_name -> node.v1.MirrorTopic
+	5,  // 7: node.v1.Description.last_erasure:type_name -> node.v1.LastErasure
+	9,  // 8: node.v1.MirrorTopic.origin:type_name -> node.v1.MirrorOrigin
+	3,  // 9: node.v1.MirrorTopic.queues:type_name -> node.v1.MirrorQueue
+	8,  // 10: node.v1.MirrorTopic.compaction:type_name -> node.v1.MirrorCompaction
+	23, // 11: node.v1.MirrorTopic.cursor_cleans:type_name -> node.v1.MirrorTopic.CursorCleansEntry
+	24, // 12: node.v1.MirrorTopic.cursor_commits:type_name -> node.v1.MirrorTopic.CursorCommitsEntry
+	29, // 13: node.v1.MirrorTopic.open:type_name -> node.v1.OpenTransaction
+	25, // 14: node.v1.ReadRequest.offsets:type_name -> node.v1.ReadRequest.OffsetsEntry
+	26, // 15: node.v1.ReadRequest.gaps:type_name -> node.v1.ReadRequest.GapsEntry
+	27, // 16: node.v1.ReadRequest.cleans:type_name -> node.v1.ReadRequest.CleansEntry
+	19, // 17: node.v1.ReadRequest.awaited:type_name -> node.v1.AwaitedTransaction
+	7,  // 18: node.v1.ReadResponse.topics:type_name -> node.v1.MirrorTopic
+	12, // 19: node.v1.ReadResponse.batches:type_name -> node.v1.MirrorBatch
+	29, // 20: node.v1.MirrorBatch.transaction:type_name -> node.v1.OpenTransaction
+	12, // 21: node.v1.CopyRequest.batches:type_name -> node.v1.MirrorBatch
+	28, // 22: node.v1.CopyRequest.cleans:type_name -> node.v1.CopyRequest.CleansEntry
+	29, // 23: node.v1.AwaitedTransaction.transaction:type_name -> node.v1.OpenTransaction
+	1,  // 24: node.v1.ReadRequest.GapsEntry.value:type_name -> node.v1.GapRule
+	2,  // 25: node.v1.Mirror.Describe:input_type -> node.v1.DescribeRequest
+	10, // 26: node.v1.Mirror.Read:input_type -> node.v1.ReadRequest
+	2,  // 27: node.v1.Mirror.DescribePages:input_type -> node.v1.DescribeRequest
+	10, // 28: node.v1.Mirror.ReadPages:input_type -> node.v1.ReadRequest
+	13, // 29: node.v1.Mirror.Copy:input_type -> node.v1.CopyRequest
+	15, // 30: node.v1.Mirror.ChangeLink:input_type -> node.v1.MirrorChangeRequest
+	15, // 31: node.v1.Mirror.ChangeCopies:input_type -> node.v1.MirrorChangeRequest
+	17, // 32: node.v1.Mirror.StartTopic:input_type -> node.v1.StartTopicRequest
+	4,  // 33: node.v1.Mirror.Describe:output_type -> node.v1.Description
+	11, // 34: node.v1.Mirror.Read:output_type -> node.v1.ReadResponse
+	4,  // 35: node.v1.Mirror.DescribePages:output_type -> node.v1.Description
+	11, // 36: node.v1.Mirror.ReadPages:output_type -> node.v1.ReadResponse
+	14, // 37: node.v1.Mirror.Copy:output_type -> node.v1.CopyResponse
+	16, // 38: node.v1.Mirror.ChangeLink:output_type -> node.v1.MirrorChangeResponse
+	16, // 39: node.v1.Mirror.ChangeCopies:output_type -> node.v1.MirrorChangeResponse
+	18, // 40: node.v1.Mirror.StartTopic:output_type -> node.v1.StartTopicResponse
+	33, // [33:41] is the sub-list for method output_type
+	25, // [25:33] is the sub-list for method input_type
+	25, // [25:25] is the sub-list for extension type_name
+	25, // [25:25] is the sub-list for extension extendee
+	0,  // [0:25] is the sub-list for field type_name
 }
 
 func init() { file_node_v1_mirror_proto_init() }
@@ -2102,14 +2203,14 @@ func file_node_v1_mirror_proto_init() {
 		return
 	}
 	file_node_v1_node_proto_init()
-	file_node_v1_mirror_proto_msgTypes[4].OneofWrappers = []any{}
+	file_node_v1_mirror_proto_msgTypes[5].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_node_v1_mirror_proto_rawDesc), len(file_node_v1_mirror_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   26,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

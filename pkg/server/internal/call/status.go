@@ -101,6 +101,7 @@ func (e Errors) toAPIError(err error) error {
 		leftOut    *replica.LeftOutError
 		evicted    *pack.BucketError
 		bare       *catalog.PartitionedError
+		restoring  *catalog.TopicRestoreError
 	)
 	switch {
 	case errors.As(err, &notLeader):
@@ -155,6 +156,8 @@ func (e Errors) toAPIError(err error) error {
 			return apierr.Overloaded{RetryAfter: consumerRetryAfter, Why: evicted.Error(), Bucket: apierr.BucketSlow}
 		}
 		return apierr.Overloaded{RetryAfter: time.Second, Why: evicted.Error(), Bucket: apierr.BucketFailing}
+	case errors.As(err, &restoring): // as for the bucket, OVERLOADED makes proxies and clients of all versions retry
+		return apierr.Overloaded{RetryAfter: time.Second, Why: restoring.Error()}
 	case errors.Is(err, catalog.ErrRestoring):
 		return apierr.Behind{}
 	case errors.As(err, new(*catalog.OpenError)):
@@ -250,7 +253,7 @@ func topicRefusal(e *replica.TopicError) error {
 		return apierr.Invalid{Field: kafkaerr.FieldTransactionState, Why: fmt.Sprintf("the producer has no open one with partition %q", e.Topic)}
 	case machine.RefusesTransactions, machine.HasOpenRecords:
 		return apierr.Precondition{Why: e.Error()}
-	case machine.OtherPartitions, machine.TransactionsFull:
+	case machine.OtherPartitions, machine.TransactionsFull, machine.Restoring:
 		return apierr.NotSent{Why: e.Error()}
 	case machine.Exists:
 		return apierr.TopicExists{Topic: e.Topic}

@@ -65,12 +65,16 @@ func (s *Service) describe(ctx context.Context, req *nodev1.DescribeRequest, res
 	for _, l := range state.Links {
 		head.Links = append(head.Links, &nodev1.MirrorLink{
 			Peer: l.Peer, State: uint32(l.State), Patterns: l.Patterns, NextTopicId: l.NextID, Version: l.Version, Reached: l.Reached, Exact: l.IsExact,
+			Restore: l.IsRestore,
 		})
 	}
 	for _, p := range view.Peers {
 		if address := s.Address(p.ID); address != "" {
 			head.Addresses = append(head.Addresses, address)
 		}
+	}
+	if err := s.describeErasures(ctx, req.GetErasuresOf(), head); err != nil {
+		return err
 	}
 	consumers := newConsumerWriter(w, req, &state)
 	knowsExtensions := req.GetFormat() != 0
@@ -101,6 +105,24 @@ func (s *Service) describe(ctx context.Context, req *nodev1.DescribeRequest, res
 		if err := consumers.writeTopic(described, state.consumersOf(&t)); err != nil {
 			return err
 		}
+	}
+	return nil
+}
+
+// describeErasures adds when records were last erased under a topic's name, unless that is "".
+func (s *Service) describeErasures(ctx context.Context, topic string, d *nodev1.Description) error {
+	if topic == "" {
+		return nil
+	}
+	if err := cmp.Or(record.CheckTopic(topic), permitMatch(call.CallerOf(ctx), topic)); err != nil {
+		return err
+	}
+	isRead := s.Replica.ReadState(func(m *machine.Machine) {
+		at, isExact := m.LastErasure(topic)
+		d.LastErasure = &nodev1.LastErasure{UnixNano: at, Forgotten: !isExact}
+	})
+	if !isRead {
+		return catalog.ErrRestoring
 	}
 	return nil
 }
@@ -178,6 +200,9 @@ func (s *Service) describeTopic(t catalog.Topic, req *nodev1.DescribeRequest, li
 	d.Next = uint64(t.Next)
 	d.Written = t.PositionAfter > 0
 	d.Empty = !t.HasRecords()
+	if s.DeclaredTopic != nil {
+		_, d.Declared = s.DeclaredTopic(t.Name)
+	}
 	for r := range t.Transactions.Open.FirstOfEach {
 		d.Open = append(d.Open, apiconf.OpenTransaction(r.Transaction, r.From))
 	}

@@ -43,6 +43,8 @@ type Service struct {
 	Address  func(id string) string
 	Clock    func() time.Time
 	Logger   hclog.Logger
+	// DeclaredTopic returns the topic block of a name, if the configuration has one. It may be nil.
+	DeclaredTopic func(name string) (record.TopicConfig, bool)
 }
 
 // StartTopic sets the next offset of an empty or missing topic.

@@ -1,0 +1,70 @@
+package entry
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/row"
+)
+
+// logd topic restore copies one topic from a private node, as a mirror would. Format 5 marks its link, and the three changes
+// of such a link have the layout of mirrorjobs.go:
+//
+//	Follow   begins the restore. Its only pattern is the topic's name
+//	Promote  finishes it
+//	Abort    deletes the copies, and ends it
+
+// Abort ends the link of a restore without its topic. It shares its value with Unseal, which such a link never needs.
+const Abort = Unseal
+
+// RestoreChange is what a MirrorChange has in addition if it changes the link of a restore.
+type RestoreChange struct {
+	IsSet bool
+	// LastErasure is for Follow: the time of the topic's last erasure, as the command has seen it. After a further erasure, the
+	// change is refused.
+	LastErasure int64
+	// Time is for Abort, which counts as a deletion of the topic at that time. The leader sets it.
+	Time int64
+}
+
+func (r *RestoreChange) fields(c *row.Codec) {
+	c.Bool(1, &r.IsSet)
+	row.Int(c, 2, &r.LastErasure)
+	row.Int(c, 3, &r.Time)
+}
+
+// CheckRestoredName returns a *record.InvalidError unless a restore can give its topic that name.
+func CheckRestoredName(name string) error {
+	if err := record.CheckBareTopic(name); err != nil {
+		return err
+	}
+	switch source, isLetters := strings.CutSuffix(name, record.DeadSuffix); {
+	case name == record.DefaultTopic:
+		return &record.InvalidError{Field: "topic", Why: `"default" cannot be replaced; restore it under another name with -as`}
+	case isLetters:
+		return &record.InvalidError{Field: "topic", Why: fmt.Sprintf(
+			"%q holds dead letters, which return with topic %q; to restore only them, choose another name with -as", name, source)}
+	}
+	return nil
+}
+
+func (c *MirrorChange) checkRestore() error {
+	if c.Restore == (RestoreChange{}) {
+		return nil
+	}
+	isLinkOp := c.Op == Follow || c.Op == Promote || c.Op == Abort
+	if !c.Restore.IsSet || !isLinkOp || len(c.Patterns) != 1 {
+		return errors.Join(ErrMalformed, errors.New("a restore has one topic, and only begins, finishes or aborts"))
+	}
+	return CheckRestoredName(c.Patterns[0])
+}
+
+// WithLetters returns the name of a topic, followed by the names that its dead letters, and theirs, can have.
+func WithLetters(topic string) (names []string) {
+	for ; len(topic) <= record.MaxStoredName; topic += record.DeadSuffix {
+		names = append(names, topic)
+	}
+	return names
+}
