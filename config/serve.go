@@ -199,6 +199,7 @@ func (c *Serve) Node() Node {
 	n.Ports = c.Ports
 	n.BootstrapExpect = 1
 	n.ACL = c.ACL
+	n.RevokedFile = c.RevokedFile
 	n.Log = c.Log
 	n.Retain = c.Retain
 	n.Topics = c.Topics

@@ -20,7 +20,7 @@ func (p *Proxy) newHTTPAPI(tls *tlsconf.Source, m *metrics, reg prometheus.Regis
 	l := p.cfg.Listener
 	return httpdoor.New(httpdoor.Config{
 		Services: calls, Topic: p.topic(), Admit: p.bounds.calls.checkEarly, Enter: p.drainer.open.enter, Leave: p.drainer.open.leave,
-		IsAuthenticated: l.IsAuthenticated(), Tokens: p.tokens, Issuers: p.issuers, Origins: l.Origins, RequireHeader: l.RequireHeader,
+		IsAuthenticated: l.IsAuthenticated(), Tokens: p.tokens, Issuers: p.issuers, Revoked: p.revoked, Origins: l.Origins, RequireHeader: l.RequireHeader,
 		HasConsole: !l.DisableConsole,
 		Health: func() (write, read httpdoor.Availability) {
 			st := p.Status()

@@ -361,7 +361,9 @@ func (p *Proxy) buildServer(down *tlsconf.Source, sidecar string, reg prometheus
 	if err != nil {
 		return err
 	}
-	p.callers = caller.Listener{IsAuthenticated: p.cfg.Listener.IsAuthenticated(), Tokens: p.tokens, Issuers: p.issuers, Memory: p.bounds.memory}
+	p.callers = caller.Listener{
+		IsAuthenticated: p.cfg.Listener.IsAuthenticated(), Tokens: p.tokens, Issuers: p.issuers, Revoked: p.revoked, Memory: p.bounds.memory,
+	}
 	holdBytes := int64(p.cfg.Produce.MaxHeldBytes)
 	// The default could exceed a small memory budget. Any other value is the choice of the operator.
 	if holdBytes == defaults.MaxHeldBytes {

@@ -24,6 +24,7 @@ import (
 	"github.com/logd-io/logd/internal/console"
 	"github.com/logd-io/logd/internal/limits/membudget"
 	"github.com/logd-io/logd/internal/net/netlimit"
+	"github.com/logd-io/logd/internal/net/revoked"
 	"github.com/logd-io/logd/internal/observe/series"
 	"github.com/logd-io/logd/internal/rpc/tokenerr"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -50,12 +51,14 @@ type Config struct {
 	Nodes        func() []NodeHealth // optional
 	HasConsole   bool
 
-	IsAuthenticated bool                   // callers need a certificate or a token
-	Tokens          *tokens.File           // nil: there are none
-	Issuers         *oidc.Verifier         // nil: there are none
-	IsOwnHost       func(name string) bool // for names other than localhost and IP addresses
-	Origins         []string               // the origins of the web pages that may call the proxy
-	RequireHeader   string                 // the header that every request needs; empty: none
+	IsAuthenticated bool           // callers need a certificate or a token
+	Tokens          *tokens.File   // nil: there are none
+	Issuers         *oidc.Verifier // nil: there are none
+	// Revoked names the principals whose tokens no longer count. It may be nil.
+	Revoked       *revoked.File
+	IsOwnHost     func(name string) bool // for names other than localhost and IP addresses
+	Origins       []string               // the origins of the web pages that may call the proxy
+	RequireHeader string                 // the header that every request needs; empty: none
 
 	Memory          *membudget.Budget
 	MaxHeaderBytes  int
@@ -93,7 +96,7 @@ type Door struct {
 // New returns a Door, and adds gRPC's reflection to cfg.Services. It starts no goroutine.
 func New(cfg Config) (*Door, error) {
 	d := &Door{cfg: cfg, timeout: 3 * cfg.HeaderTimeout}
-	d.callers = caller.Listener{IsAuthenticated: cfg.IsAuthenticated, Tokens: cfg.Tokens, Issuers: cfg.Issuers, Memory: cfg.Memory}
+	d.callers = caller.Listener{IsAuthenticated: cfg.IsAuthenticated, Tokens: cfg.Tokens, Issuers: cfg.Issuers, Revoked: cfg.Revoked, Memory: cfg.Memory}
 	d.refused = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Namespace: "logproxy", Name: "http_refused_total",
 		Help: "HTTP requests refused for their host, origin or token, a missing header, or the memory limit for bodies.",

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/logd-io/logd/internal/limits/membudget"
+	"github.com/logd-io/logd/internal/net/revoked"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/proxy/tokens"
 	"github.com/logd-io/logd/pkg/record"
@@ -25,7 +26,8 @@ type Caller struct {
 	// Account is the memory budget from which the caller's calls reserve.
 	Account *membudget.Account
 
-	grant *tokens.Grant // nil without a token
+	grant   *tokens.Grant // nil without a token
+	revoked *revoked.File // nil without a token or without a file
 }
 
 type contextKey struct{}
@@ -72,7 +74,7 @@ func Principal(ctx context.Context) (string, error) {
 		return "", errNoIdentity
 	case c.grant != nil:
 		// A request or a connection can make many calls after its token was checked.
-		return c.Name, context.Cause(c.grant.Valid)
+		return c.Name, c.checkRevocation()
 	}
 	return c.Name, nil
 }

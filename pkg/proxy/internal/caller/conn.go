@@ -4,6 +4,7 @@ import (
 	"sync"
 
 	"github.com/logd-io/logd/internal/limits/membudget"
+	"github.com/logd-io/logd/internal/net/revoked"
 	"github.com/logd-io/logd/pkg/proxy/internal/oidc"
 	"github.com/logd-io/logd/pkg/proxy/tokens"
 )
@@ -13,6 +14,7 @@ type Listener struct {
 	IsAuthenticated bool              // clients need a certificate or a token
 	Tokens          *tokens.File      // nil: there are none
 	Issuers         *oidc.Verifier    // nil: there are none
+	Revoked         *revoked.File     // nil: no principal is revoked
 	Memory          *membudget.Budget // nil: there is no limit
 }
 
@@ -68,6 +70,10 @@ func (c *Conn) Identify(token string) (*Caller, error) {
 		}
 		who.Name = grant.Principal
 		who.grant = grant
+		who.revoked = c.listener.Revoked
+		if err := who.checkRevocation(); err != nil {
+			return nil, err
+		}
 	}
 	switch {
 	case who.Name != "":
