@@ -68,6 +68,10 @@ type Deps struct {
 	//
 	// This field is not part of the stable API.
 	FirstFormat int
+	// IsPassive makes the node expire nothing and add no periodic jobs, for the private node of logd topic restore.
+	//
+	// This field is not part of the stable API.
+	IsPassive bool
 	// OpenAdmin opens the admin server, and may add the state of the rest of the process; nil: telemetry.OpenAdmin.
 	OpenAdmin func(telemetry.AdminOptions) (*telemetry.Admin, error)
 }

@@ -53,6 +53,7 @@ func (a *Agent) openReplica() (err error) {
 		DisputesLag:      a.policy.DisputesLag,
 		TopicLimits:      declared.TopicLimits(&a.cfg),
 		FirstFormat:      a.deps.FirstFormat,
+		IsPassive:        a.deps.IsPassive,
 		FormatOf:         a.peers.FormatOf,
 		OldestFormatOf:   a.peers.OldestFormatOf,
 		Witnesses:        a.roster.Witnesses,

@@ -112,6 +112,8 @@ func (c *groupCall) commitRefusal(commit *entry.GroupCommit, o *entry.GroupOffse
 	switch v {
 	case machine.NotFound:
 		return missingPartition(o.Topic)
+	case machine.Restoring:
+		return restoreRefusal(o.Topic)
 	case machine.Mirrored:
 		return copyRefusal(o.Topic)
 	case machine.UnknownMember:

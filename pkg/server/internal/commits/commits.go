@@ -13,6 +13,7 @@ import (
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/authz"
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/dispatch"
 	"github.com/logd-io/logd/pkg/replica/entry"
@@ -121,6 +122,11 @@ func rowOf(p *nodev1.GroupOffset) (row string, canExist bool) {
 func missingPartition(row string) error {
 	topic, partition, _ := record.SplitPartition(row)
 	return kafkaerr.New(kerr.UnknownTopicOrPartition, "topic %q does not exist, or has no partition %d", topic, partition)
+}
+
+// restoreRefusal has a code after which all clients retry.
+func restoreRefusal(row string) error {
+	return kafkaerr.New(kerr.CoordinatorLoadInProgress, "%v", &replica.TopicError{Topic: row, Verdict: machine.Restoring})
 }
 
 func copyRefusal(row string) error {

@@ -175,6 +175,8 @@ func (c *groupCall) checkDeletable(row string, uses map[string]string, code *ker
 	switch {
 	case errors.Is(err, catalog.ErrNotFound):
 		return missingPartition(row)
+	case c.Catalog.CheckRestore(row) != nil:
+		return restoreRefusal(row)
 	case t.IsCopy():
 		return copyRefusal(row)
 	case err != nil || uses[topic] == "":

@@ -27,6 +27,9 @@ func (svc *Service) FetchOffsets(ctx context.Context, req *nodev1.FetchOffsetsRe
 	if err == nil && len(req.GetMemberId()) > 0 {
 		err = c.checkMember(string(req.GetMemberId()))
 	}
+	if err == nil {
+		err = c.checkRestores(req.GetPartitions())
+	}
 	if err != nil {
 		refusal, err := call.SplitGroupError(err)
 		return &nodev1.FetchOffsetsResponse{Error: refusal}, err
@@ -53,6 +56,17 @@ func (c *groupCall) checkMember(id string) error {
 		return kafkaerr.New(kerr.UnknownMemberID, "the group has no member %.100q; join it again", id)
 	}
 	return err
+}
+
+// checkRestores makes the client wait for a topic that is being restored. Its cursors return last, and a consumer that finds
+// none starts anew, by default at the end of the topic.
+func (c *groupCall) checkRestores(partitions []*nodev1.GroupOffset) error {
+	for _, asked := range partitions {
+		if row, canExist := rowOf(asked); canExist && c.Catalog.CheckRestore(row) != nil && c.by.CanSee(row) {
+			return restoreRefusal(row)
+		}
+	}
+	return nil
 }
 
 // page is the offsets of one response.

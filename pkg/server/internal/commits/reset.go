@@ -175,6 +175,9 @@ func partitionOf(row string) int {
 }
 
 func (c *groupCall) planMove(t *catalog.Topic) (*move, error) {
+	if c.Catalog.CheckRestore(t.Name) != nil {
+		return nil, restoreRefusal(t.Name)
+	}
 	if t.IsCopy() {
 		return nil, copyRefusal(t.Name)
 	}

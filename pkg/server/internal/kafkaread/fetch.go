@@ -176,6 +176,8 @@ func (f *fetch) lookUpPartition(p *partition) (err error) {
 	switch {
 	case errors.Is(err, catalog.ErrNotFound):
 		p.missing = p.named.notFound(p.req.GetPartition())
+	case errors.As(err, new(*catalog.TopicRestoreError)): // the client retries, and gets its other partitions meanwhile
+		p.missing = kafkaerr.New(kerr.NotLeaderForPartition, "%v", err)
 	case err != nil:
 		return err
 	default:

@@ -6,8 +6,12 @@ import (
 	"math"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
+
 	"github.com/logd-io/logd/internal/limits/membudget"
 	"github.com/logd-io/logd/internal/wait"
+
+	"github.com/logd-io/logd/internal/rpc/kafkaerr"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
@@ -91,8 +95,10 @@ func (l *listing) find(ctx context.Context, named *namedTopic, req *nodev1.ListO
 	if named.refusal != nil {
 		return found, named.refusal
 	}
-	t, err := l.catalog.Find(named.row(req.GetPartition()))
+	t, err := l.catalog.FindForClient(named.row(req.GetPartition()))
 	switch {
+	case errors.As(err, new(*catalog.TopicRestoreError)):
+		return found, kafkaerr.New(kerr.NotLeaderForPartition, "%v", err)
 	case errors.Is(err, catalog.ErrNotFound):
 		return found, named.notFound(req.GetPartition())
 	case err != nil:

@@ -164,7 +164,7 @@ func (q *readCall) awaitOffset(ctx context.Context, seen record.Offset, timeout 
 
 // lookupLocal updates q.topic from the catalog. It returns catalog.ErrNotFound also if the name has another id.
 func (q *readCall) lookupLocal() error {
-	t, err := q.s.Catalog.Find(q.name)
+	t, err := q.s.Catalog.FindForClient(q.name)
 	switch {
 	case err != nil:
 		return err

@@ -165,6 +165,8 @@ func enrolmentRefusal(row string, v machine.Verdict) error {
 	case machine.NotFound:
 		topic, partition, _ := record.SplitPartition(row)
 		return kafkaerr.New(kerr.UnknownTopicOrPartition, "topic %q does not exist, or has no partition %d", topic, partition)
+	case machine.Restoring: // the code after which all clients retry
+		return kafkaerr.New(kerr.ConcurrentTransactions, "%v", &replica.TopicError{Topic: row, Verdict: v})
 	case machine.Mirrored, machine.Sealed:
 		return kafkaerr.New(kerr.PolicyViolation, "topic %q is a mirror's copy, or is sealed for a promotion; write to the other cluster", row)
 	}
