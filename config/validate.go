@@ -60,9 +60,7 @@ func (c *Node) Validate() error {
 	v.gossipKey("gossip_key", c.GossipKey, "gossip_key_file", c.GossipKeyFile)
 	v.spiffeRoles(c.SPIFFERoles)
 	v.tls("tls", c.TLS, true)
-	if _, block := c.origins["acl"]; c.ACL.Policy == "" && (block || c.ACL.Model != "") {
-		v.add("acl.policy", "required: the file of rules. Without an acl block, roles decide alone")
-	}
+	v.acl(c.ACL)
 	checkRange(v, "raft.heartbeat_timeout", c.Raft.HeartbeatTimeout, 10*time.Millisecond, time.Minute)
 	checkRange(v, "log.segment_size", c.Log.SegmentSize, 64*KiB, GiB)
 	checkRange(v, "log.cache_size", c.Log.CacheSize, MiB, 64*GiB)

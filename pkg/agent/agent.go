@@ -208,6 +208,8 @@ func (a *Agent) openACL() (err error) {
 		Files:      authz.Files{Model: a.cfg.ACL.Model, Policy: a.cfg.ACL.Policy},
 		Logger:     a.logger.Named("acl"),
 		Registerer: a.deps.Registry,
+
+		ConsumerNames: authz.ConsumerNames(a.cfg.ACL.ConsumerNames),
 	})
 	if err != nil {
 		return fmt.Errorf("acl: %w", err)

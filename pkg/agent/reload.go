@@ -5,6 +5,7 @@ import (
 
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/settings/reload"
+	"github.com/logd-io/logd/pkg/authz"
 	"github.com/logd-io/logd/pkg/telemetry"
 )
 
@@ -26,7 +27,11 @@ func (a *Agent) reload(load func() (config.Node, error)) (result telemetry.Reloa
 	// Two reloads at once could leave the settings of one in force with the rates of the other.
 	a.reloading.Lock()
 	defer a.reloading.Unlock()
-	err = a.reloader.All(a.certs, a.authz, a.revoked, reload.Settings(load, a.policy.Settings().Changed, func(next config.Node, live []string) {
+	// The acl needs one of the settings, so they are loaded first.
+	loaded, loadErr := load()
+	settings := func() (config.Node, error) { return loaded, loadErr }
+	acl := reload.Func(func() (func(), error) { return a.authz.PrepareWith(authz.ConsumerNames(loaded.ACL.ConsumerNames)) })
+	err = a.reloader.All(a.certs, acl, a.revoked, reload.Settings(settings, a.policy.Settings().Changed, func(next config.Node, live []string) {
 		a.logger.SetLevel(hclog.LevelFromString(next.LogLevel))
 		// Count before the policy changes. Afterwards there is no difference to find, and the records may be gone.
 		result = telemetry.ReloadResult{Changed: live, Warnings: a.policy.WarnOfLosses(&next)}

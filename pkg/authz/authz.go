@@ -34,7 +34,7 @@ type Authorizer struct {
 	metrics *metrics
 
 	// current is the version of the rules that is in force. Every call loads it once. It is immutable,
-	// except that its policy caches decisions, so a reload is a single Swap.
+	// except for its cached decisions and its missing rules, so a reload is a single Swap.
 	current atomic.Pointer[version]
 
 	mu     sync.Mutex // held during a check of the files
@@ -46,6 +46,8 @@ type Authorizer struct {
 // version is a set of rules that is in force between two reloads.
 type version struct {
 	policy     *policy       // nil: only roles decide
+	names      ConsumerNames // has no effect without a policy
+	missing    missingRules  // filled under NamesWarn
 	superseded chan struct{} // closed after the next version is in force
 }
 
@@ -62,6 +64,7 @@ type Grant struct {
 	method     string
 	topic      string    // set by CheckTopic
 	needs      actionSet // set by CheckTopic; empty: the method's rule names the actions
+	name       string    // the cursor, queue or group that the call uses, as in rules; empty: none
 	authorizer *Authorizer
 	version    *version
 }
@@ -99,6 +102,10 @@ func (a *Authorizer) Check(c Caller, method string) (Grant, error) {
 func (a *Authorizer) CheckTopic(g Grant, topic string, actions ...Action) (Grant, error) {
 	g.topic = objectOf(topic, actions)
 	g.needs = setOf(actions...)
+	g.name = ""
+	if isGroups(actions) {
+		g.name = topic
+	}
 	return a.Renew(g)
 }
 
@@ -123,7 +130,7 @@ func groupObject(group string) string { return cmp.Or(record.GroupCursor(group),
 
 // objectOf returns the name that rules must match. In the name of a group, a colon begins an escape instead of a partition.
 func objectOf(name string, actions []Action) string {
-	if slices.Equal(actions, usesGroups) || slices.Equal(actions, usesTransactions) {
+	if isGroups(actions) || slices.Equal(actions, usesTransactions) {
 		return name
 	}
 	return record.BaseTopic(name)
@@ -134,7 +141,11 @@ func (a *Authorizer) Renew(g Grant) (Grant, error) {
 	// The grant keeps the version that decides. With a second load, a reload in between would never make it stale.
 	g.authorizer = a
 	g.version = a.current.Load()
-	if denied := g.version.check(g.caller, g.method, g.topic, g.needs); denied != nil {
+	denied := g.version.check(g.caller, g.method, g.topic, g.needs)
+	if denied == nil {
+		denied = a.checkName(g)
+	}
+	if denied != nil {
 		a.metrics.denied.WithLabelValues(denied.label()).Inc()
 		return Grant{}, denied
 	}
@@ -148,6 +159,9 @@ func (g Grant) Can(topic string, actions ...Action) bool {
 		return false
 	}
 	v := g.authorizer.current.Load()
+	if isGroups(actions) && v.names == NamesEnforce && v.lacksName(Grant{caller: g.caller, needs: setOf(Group), name: topic}) {
+		return false
+	}
 	return (!g.caller.Proxied || v.canActAs(g.caller)) && v.canAny(g.caller, objectOf(topic, actions), actions)
 }
 
@@ -158,9 +172,6 @@ func (g Grant) CanSee(topic string) bool { return g.Can(topic, anyAction...) }
 func (v *version) check(c Caller, method, topic string, needs actionSet) *DeniedError {
 	var object string
 	deny := func(r reason, a Action) *DeniedError {
-		if a == Read {
-			a = Consume // the name under which most policies allow it
-		}
 		return &DeniedError{Caller: c, Method: method, Action: a, Topic: topic, reason: r, object: object, version: v}
 	}
 	if c.Proxied {

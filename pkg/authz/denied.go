@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/logd-io/logd/pkg/record"
 )
 
 // DeniedError reports a call that was refused.
@@ -26,6 +28,7 @@ const (
 	notAProxy                       // the caller names a principal but is not a proxy
 	noPrincipal                     // a proxy has not named the principal
 	proxyMayNotManage               // the principal has Manage, but its proxy does not
+	foreignName                     // under NamesEnforce, no rule gives the name of the cursor, queue or group to the principal
 )
 
 // Error ends with the rule to add, or says why none can help.
@@ -55,6 +58,8 @@ func (e *DeniedError) Error() string {
 	}
 	what := e.Action.String()
 	switch {
+	case e.reason == foreignName:
+		what = fmt.Sprintf("use a cursor, queue or group named %.300q, since consumer_names is %q", e.object, NamesEnforce)
 	case e.Topic == "", e.Action == Impersonate:
 	case e.Action == Transaction:
 		what += fmt.Sprintf(" on transactional id %.300q", e.Topic)
@@ -67,6 +72,26 @@ func (e *DeniedError) Error() string {
 		return fmt.Sprintf("%s: %s, calling through %s, may not %s: %s", e.Method, principal, name, what, remedy)
 	}
 	return fmt.Sprintf("%s: %s may not %s: %s", e.Method, name, what, remedy)
+}
+
+// Narrow returns the refusal for the topic, group or transactional id of a request, if e has refused the call before its
+// request was read. The suggested rule is then for that name in place of all. The names are as in rules, and may be empty or invalid.
+func (e *DeniedError) Narrow(topic, group, transaction string) *DeniedError {
+	name, invalid := record.BaseTopic(topic), record.CheckTopic(topic)
+	switch e.Action {
+	case Group:
+		name, invalid = group, record.CheckCursor(group)
+	case Transaction:
+		name, invalid = transaction, record.CheckCursor(transaction)
+	default:
+	}
+	if e.object != anyTopic || invalid != nil {
+		return e
+	}
+	narrowed := *e
+	narrowed.Topic = name
+	narrowed.object = name
+	return &narrowed
 }
 
 // roleAdvice names the callers that a method is for.

@@ -129,15 +129,21 @@ func (f Files) compileRules(src sources) (p *policy, err error) {
 	if f.Model != "" {
 		errPath = f.Model
 	}
+	digest := digestOf(m) // newPolicy adds to the model
 	managers := managersModel(m)
+	owners := spelledModel(m, Group)
 	p, err = f.newPolicy(m)
 	if err == nil && managers != nil {
 		p.managers, err = f.newPolicy(managers)
+	}
+	if err == nil && owners != nil {
+		p.owners, err = f.newPolicy(owners)
 	}
 	if err != nil {
 		first, _, _ := strings.Cut(err.Error(), "\n") // after a panic in casbin, the other lines are a stack
 		return nil, &FileError{Path: errPath, Err: errors.New(first)}
 	}
+	p.digest = digest
 	return p, nil
 }
 

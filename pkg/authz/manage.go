@@ -30,11 +30,19 @@ func (p *policy) isManager(name, object string) bool {
 
 // managersModel returns a copy of m that allows only by the rules that spell out Manage, or nil if there are none.
 func managersModel(m model.Model) model.Model {
+	if isManageAGroup(m) {
+		return nil
+	}
+	return spelledModel(m, Manage)
+}
+
+// spelledModel returns a copy of m that allows only by the rules that spell out an action, or nil if there are none.
+func spelledModel(m model.Model, a Action) model.Model {
 	action := ruleColumn(m, 2)
 	named := slices.DeleteFunc(slices.Clone(m["p"]["p"].Policy), func(rule []string) bool {
-		return action >= len(rule) || rule[action] != Manage.String()
+		return action >= len(rule) || rule[action] != a.String()
 	})
-	if len(named) == 0 || isManageAGroup(m) {
+	if len(named) == 0 {
 		return nil
 	}
 	m = m.Copy()

@@ -16,8 +16,8 @@ const (
 // rule says which callers may call a method.
 type rule struct {
 	roles []string // the roles of the callers that may call it
-	// actions: the caller needs one of them. If there are none, the role alone decides, except
-	// that role admin always needs the action Admin.
+	// actions: the caller needs one of them, and a refusal suggests the first. If there are none, the role alone decides,
+	// except that role admin always needs the action Admin.
 	actions []Action
 	// needsPrincipal: a proxy that calls the method has to name the principal.
 	needsPrincipal bool
@@ -42,9 +42,11 @@ var (
 	managesConsumers = []Action{ManageConsumers}
 	usesGroups       = []Action{Group}
 	usesTransactions = []Action{Transaction}
-	anyOrTransaction = slices.Concat(anyAction, usesTransactions)
+	transactionOrAny = slices.Concat(usesTransactions, anyAction)
+	groupOrAny       = slices.Concat(usesGroups, anyAction)
+	produceOrAny     = slices.Concat(produces, anyOrGroup)
 	anyOrGroup       = slices.Concat(anyAction, usesGroups)
-	anyAction        = slices.Concat(consumeParts, []Action{Produce, Admin, Manage}) // a refusal names the first
+	anyAction        = slices.Concat(consumeParts, []Action{Produce, Admin, Manage})
 	creates          = []Action{Produce, Admin, Manage}
 	manages          = []Action{Admin, Manage}
 	joins            = []Action{Join}
@@ -109,12 +111,12 @@ var rules = map[string]rule{
 	"/log.v1.Keys/Append":    {userRoles, produces, true, anyTopic},
 	"/log.v1.Keys/Delete":    {userRoles, produces, true, anyTopic},
 
-	"/log.v1.Groups/List":     {userRoles, anyOrGroup, true, anyTopic},
+	"/log.v1.Groups/List":     {userRoles, groupOrAny, true, anyTopic},
 	"/log.v1.Groups/Describe": {userRoles, usesGroups, true, anyTopic},
 	"/log.v1.Groups/Reset":    {userRoles, managesConsumers, true, anyTopic},
 
-	"/log.v1.Transactions/List":  {userRoles, anyOrTransaction, true, anyTopic},
-	"/log.v1.Transactions/Abort": {userRoles, anyOrTransaction, true, anyTopic},
+	"/log.v1.Transactions/List":  {userRoles, transactionOrAny, true, anyTopic},
+	"/log.v1.Transactions/Abort": {userRoles, transactionOrAny, true, anyTopic},
 
 	"/node.v1.Node/Append":             {internalRoles, produces, true, anyTopic},
 	"/node.v1.Node/AppendKeys":         {internalRoles, produces, true, anyTopic},
@@ -158,7 +160,7 @@ var rules = map[string]rule{
 	"/node.v1.Kafka/FetchPartitions":      {managerRoles, reads, true, anyTopic},
 	"/node.v1.Kafka/ListOffsets":          {managerRoles, reads, true, anyTopic},
 	"/node.v1.Kafka/DescribeTopics":       {managerRoles, anyOrGroup, true, anyTopic},
-	"/node.v1.Kafka/ChangeTopics":         {managerRoles, anyOrGroup, true, anyTopic},
+	"/node.v1.Kafka/ChangeTopics":         {managerRoles, produceOrAny, true, anyTopic},
 	"/node.v1.Kafka/JoinGroup":            {managerRoles, usesGroups, true, anyTopic},
 	"/node.v1.Kafka/SyncGroup":            {managerRoles, usesGroups, true, anyTopic},
 	"/node.v1.Kafka/Heartbeat":            {managerRoles, usesGroups, true, anyTopic},
@@ -171,7 +173,7 @@ var rules = map[string]rule{
 	"/node.v1.Kafka/DeleteOffsets":        {managerRoles, usesGroups, true, anyTopic},
 	"/node.v1.Kafka/DeleteGroups":         {managerRoles, usesGroups, true, anyTopic},
 	"/node.v1.Kafka/Transact":             {managerRoles, usesTransactions, true, anyTopic},
-	"/node.v1.Kafka/DescribeTransactions": {managerRoles, anyOrTransaction, true, anyTopic},
+	"/node.v1.Kafka/DescribeTransactions": {managerRoles, transactionOrAny, true, anyTopic},
 
 	"/node.v1.Mirror/Describe":      {adminRoles, reads, false, anyTopic},
 	"/node.v1.Mirror/DescribePages": {adminRoles, reads, false, anyTopic},

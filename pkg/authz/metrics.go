@@ -35,6 +35,13 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 	return m
 }
 
+func missingRulesGauge(a *Authorizer) prometheus.Collector {
+	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Namespace: "logd", Subsystem: "acl", Name: "missing_rules",
+		Help: `Rules that calls at this node have lacked under consumer_names = "warn", and that the policy still lacks.`,
+	}, func() float64 { return float64(len(a.current.Load().missing.all())) })
+}
+
 // reloaded counts a reload and notes its time.
 func (m *metrics) reloaded(result string) {
 	m.reloads.WithLabelValues(result).Inc()

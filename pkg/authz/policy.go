@@ -29,6 +29,8 @@ type policy struct {
 	takesPlainRules bool    // the rules that a refusal suggests work under the model
 	hasNarrowRules  bool    // some rule is for ImpersonateAs
 	managers        *policy // has only the rules that spell out Manage; nil: there are none
+	owners          *policy // has only the rules that spell out Group; nil: there are none
+	digest          string  // of the model and the rules
 
 	mu    sync.RWMutex
 	cache map[query]bool // guarded by mu; at most maxCached

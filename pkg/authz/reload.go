@@ -17,6 +17,8 @@ type Options struct {
 	Files      Files                 // without a policy, only roles decide
 	Logger     hclog.Logger          // nil: quiet
 	Registerer prometheus.Registerer // nil: no metrics
+
+	ConsumerNames ConsumerNames // needs a policy
 }
 
 // Open reads the files and returns an Authorizer that applies them.
@@ -25,7 +27,7 @@ func Open(o Options) (*Authorizer, error) {
 		o.Logger = hclog.NewNullLogger()
 	}
 	a := &Authorizer{files: o.Files, logger: o.Logger, metrics: newMetrics(o.Registerer)}
-	first := &version{superseded: make(chan struct{})}
+	first := &version{names: o.ConsumerNames, superseded: make(chan struct{})}
 	if o.Files.Policy == "" {
 		a.logger.Warn("there is no acl block: every certificate of role client may produce and consume, every one of role admin may do everything")
 	} else {
@@ -41,6 +43,9 @@ func Open(o Options) (*Authorizer, error) {
 		a.warnIfWritable()
 	}
 	a.current.Store(first)
+	if o.Registerer != nil {
+		o.Registerer.MustRegister(missingRulesGauge(a))
+	}
 	return a, nil
 }
 
@@ -100,7 +105,11 @@ func (a *Authorizer) Reload() error {
 }
 
 // Prepare is the part of Reload that can fail. It logs the failure. The returned function puts the files in force.
-func (a *Authorizer) Prepare() (activate func(), err error) {
+func (a *Authorizer) Prepare() (activate func(), err error) { return a.PrepareWith(a.ConsumerNames()) }
+
+// PrepareWith is Prepare with another value of ConsumerNames. The files and the value take effect in one step: in between,
+// a stream could end that both the old and the new configuration allow.
+func (a *Authorizer) PrepareWith(names ConsumerNames) (activate func(), err error) {
 	if a.files.Policy == "" {
 		return func() {}, nil
 	}
@@ -114,7 +123,7 @@ func (a *Authorizer) Prepare() (activate func(), err error) {
 	return func() {
 		a.mu.Lock()
 		defer a.mu.Unlock()
-		a.activate(src, p)
+		a.activate(src, p, names)
 	}, nil
 }
 
@@ -145,7 +154,7 @@ func (a *Authorizer) poll() {
 		_ = a.reportLoadFailure(src, err) // reportLoadFailure logs the error
 		return
 	}
-	a.activate(src, p)
+	a.activate(src, p, a.ConsumerNames())
 }
 
 func (a *Authorizer) read() (sources, *policy, error) {
@@ -169,15 +178,17 @@ func (a *Authorizer) reportLoadFailure(src sources, err error) error {
 	return err
 }
 
-func (a *Authorizer) activate(src sources, p *policy) {
+func (a *Authorizer) activate(src sources, p *policy, names ConsumerNames) {
 	a.loaded = src
 	a.failed = nil
 	a.metrics.failing.Set(0)
 	a.metrics.reloaded("ok")
+	next := &version{policy: p, names: names, superseded: make(chan struct{})}
+	next.inheritMissing(a.current.Load())
 	// Put the new rules in force first, and then close the channel. A stream that sees it closed
 	// will find the new rules.
-	old := a.current.Swap(&version{policy: p, superseded: make(chan struct{})})
+	old := a.current.Swap(next)
 	close(old.superseded)
 	a.warnIfWritable()
-	a.logger.Info("new acl files are in force", "policy", a.files.Policy, "model", a.files.Model)
+	a.logger.Info("new acl files are in force", "policy", a.files.Policy, "model", a.files.Model, "consumer_names", a.ConsumerNames(), "digest", a.Digest())
 }

@@ -52,6 +52,10 @@ func (p *policy) advise(missing ...query) string {
 		case q.action == ImpersonateAs:
 			q.object = everything
 			hint = "; put a principal's name in place of * to allow only that principal"
+		case q.object == anyTopic && (q.action == Group || q.action == Transaction):
+			// With aclrule.NarrowHint, programs would put their topic there.
+			q.object = everything
+			hint = "; put a group's name or a transactional id in place of * to allow only that one"
 		case q.object == anyTopic:
 			q.object = everything
 			hint = aclrule.NarrowHint

@@ -97,7 +97,7 @@ func (g *gate) admit(ctx context.Context, method string, req any) (nobody call.C
 		return nobody, err
 	}
 	claimed := metadata.ValueFromIncomingContext(ctx, record.MetadataPrincipal)
-	by, err := g.guard.Authorize(info.identity, claimed, method)
+	by, err := g.guard.Authorize(info.identity, claimed, method, requestOf(req))
 	by.Connected = info.opened
 	isProxied := len(claimed) > 0
 	switch {

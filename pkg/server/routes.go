@@ -277,6 +277,14 @@ type waitingRequest struct{ message any }
 
 func (waitingRequest) IsLongPoll() bool { return true }
 
+// requestOf returns the message or the frame of a unary RPC's request.
+func requestOf(req any) any {
+	if waiting, ok := req.(waitingRequest); ok {
+		return waiting.message
+	}
+	return req
+}
+
 // longPoll marks a unary RPC that waits for other clients.
 func longPoll(h handler) handler {
 	return handler{

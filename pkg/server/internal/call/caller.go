@@ -186,7 +186,8 @@ func NewGuard(rules *authz.Authorizer, topics *catalog.Catalog, logger hclog.Log
 }
 
 // Authorize returns the caller of a method, or the refusal. claimed holds the values of record.MetadataPrincipal.
-func (g *Guard) Authorize(id tlsconf.Identity, claimed []string, method string) (by Caller, err error) {
+// req only makes a refusal more precise. It is a message or a *Frame, and nil for a stream.
+func (g *Guard) Authorize(id tlsconf.Identity, claimed []string, method string, req any) (by Caller, err error) {
 	by = Caller{Identity: id, Principal: id.Name, guard: g}
 	subject := authz.Caller{Role: string(id.Role), Name: id.Name}
 	if len(claimed) > 0 {
@@ -200,6 +201,9 @@ func (g *Guard) Authorize(id tlsconf.Identity, claimed []string, method string) 
 		subject.Proxied = true
 	}
 	by.Grant, err = g.authz.Check(subject, method)
+	if denied, ok := errors.AsType[*authz.DeniedError](err); ok {
+		err = narrow(denied, req)
+	}
 	if err != nil {
 		return by, g.deny(by, method, err)
 	}

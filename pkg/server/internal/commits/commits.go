@@ -92,12 +92,23 @@ func (c *groupCall) permit(row string, action authz.Action) error {
 	key := permission{record.BaseTopic(row), action}
 	denial, isKnown := c.denials[key]
 	if !isKnown {
-		if _, err := c.by.Permit(key.topic, action); err != nil {
+		if err := c.permitTopic(key.topic, action); err != nil {
 			denial = kafkaerr.New(kerr.TopicAuthorizationFailed, "%s", kafkaerr.Message(err))
 		}
 		c.denials[key] = denial
 	}
 	return denial
+}
+
+// permitTopic is permit with a native error. A group may have the name of the cursor that redrives a queue's dead letters.
+// That cursor belongs to the queue, so the permission on the group is not enough to change it.
+func (c *groupCall) permitTopic(topic string, action authz.Action) (err error) {
+	if cursor := (record.Consumer{Topic: topic, Name: c.name}); cursor.IsRedrive() && action != authz.Read {
+		_, err = c.by.PermitConsumer(cursor, action)
+	} else {
+		_, err = c.by.Permit(topic, action)
+	}
+	return err
 }
 
 // permittedRow returns the row of a partition, if it can exist and the caller has the permission on its topic.

@@ -115,7 +115,7 @@ func (c *groupCall) planReset(ctx context.Context, asked string) ([]*move, error
 	}
 	var moves []*move
 	for _, topic := range topics {
-		if _, err := c.by.Permit(topic, authz.ManageConsumers); err != nil {
+		if err := c.permitTopic(topic, authz.ManageConsumers); err != nil {
 			if asked == "" && !c.by.CanSee(topic) {
 				err = apierr.PermissionDenied{Why: fmt.Sprintf(
 					"resetting a whole group needs %s on all its topics; name one topic, or find the missing rule in the node's log", authz.ManageConsumers)}

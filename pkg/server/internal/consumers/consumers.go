@@ -70,11 +70,11 @@ func (s *Service) permitConsumer(ctx context.Context, name target, actions ...au
 	return by, by.CheckPartition()
 }
 
-// permitWhole checks the caller's permission on the topic of a cursor or a queue (see call.Caller.Permit). A node that knows
+// permitWhole checks the caller's permission on a cursor or a queue (see call.Caller.PermitConsumer). A node that knows
 // another leader refuses the call here, before it has sent headers or written an audit line.
 func (s *Service) permitWhole(ctx context.Context, name target, actions ...authz.Action) (call.Caller, error) {
-	by, err := call.CallerOf(ctx).Permit(name.askedTopic, actions...)
-	if err := cmp.Or(err, name.Check()); err != nil {
+	by, err := call.CallerOf(ctx).PermitConsumer(record.Consumer{Topic: name.askedTopic, Name: name.Name, Queue: name.Queue}, actions...)
+	if err != nil {
 		return by, err
 	}
 	if v := s.Replica.View(); v.LeaderID != "" && v.LeaderID != s.NodeID {

@@ -117,9 +117,9 @@ func permitDone(by call.Caller, done *record.Mark) (err error) {
 	case *done == record.Mark{}: // ParseAppend has found it malformed
 		_, err = record.ParseToken("done", "")
 	case done.Queue:
-		_, err = by.Permit(done.Topic, authz.Ack)
+		_, err = by.PermitConsumer(done.Consumer, authz.Ack)
 	default:
-		_, err = by.Permit(done.Topic, authz.Commit)
+		_, err = by.PermitConsumer(done.Consumer, authz.Commit)
 	}
 	return err
 }
