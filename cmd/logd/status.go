@@ -11,6 +11,7 @@ import (
 	"github.com/logd-io/logd/internal/cli"
 	"github.com/logd-io/logd/internal/syntax"
 	"github.com/logd-io/logd/pkg/agent"
+	"github.com/logd-io/logd/pkg/membership"
 	"github.com/logd-io/logd/pkg/replica"
 )
 
@@ -19,7 +20,10 @@ func statusCommand() cli.Command {
 		Name:     "status",
 		Synopsis: "Show the state of the node on this machine",
 		Long: `Asks the node's admin server, which serves only its own machine or, with TLS, holders of a
-certificate of role admin.`,
+certificate of role admin.
+
+The column POLICY has a digest of each node's acl. The command warns if they differ. Under
+consumer_names = "warn", it also lists the rules that calls at this node have lacked.`,
 		Examples: "status\nstatus -format json",
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			admin := adminFlags(fs, env)
@@ -69,6 +73,7 @@ func writeStatus(env cli.Env, st agent.Status) error {
 	for _, warning := range st.Topics.Warnings {
 		facts.Add("Warning", warning)
 	}
+	addACLFacts(facts, &st.ACL)
 	if st.Clock != "" {
 		facts.Add("Clock", st.Clock)
 	}
@@ -82,11 +87,40 @@ func writeStatus(env cli.Env, st agent.Status) error {
 		return err
 	}
 	fmt.Fprintln(env.Stdout)
-	rows := cli.NewRows("MEMBER", "ROLE", "GOSSIP", "ADDRESS", "VOTER", "VERSION")
+	rows := cli.NewRows("MEMBER", "ROLE", "GOSSIP", "ADDRESS", "VOTER", "VERSION", "POLICY")
 	for _, m := range st.Members {
-		rows.Add(m.ID, m.Role, m.State, m.Address, m.Voter, m.Version)
+		rows.Add(m.ID, m.Role, m.State, m.Address, m.Voter, m.Version, policyOf(m))
 	}
-	return writeMembers(env, rows, st)
+	if err := writeMembers(env, rows, st); err != nil {
+		return err
+	}
+	return writeMissingRules(env, st.ACL.MissingRules)
+}
+
+func addACLFacts(facts *cli.Rows, acl *agent.ACL) {
+	if acl.ConsumerNames == "warn" || acl.ConsumerNames == "enforce" {
+		facts.Add("Consumer names", acl.ConsumerNames)
+	}
+	for _, warning := range acl.Warnings {
+		facts.Add("Warning", warning)
+	}
+}
+
+// policyOf returns the digest of a node's policy. A proxy has none.
+func policyOf(m agent.Member) string {
+	if m.Policy == "" && m.Role == string(membership.RoleStorage) {
+		return "unknown"
+	}
+	return m.Policy
+}
+
+// writeMissingRules prints the rules as lines of a policy, so that they can be pasted.
+func writeMissingRules(env cli.Env, rules []string) error {
+	if len(rules) == 0 {
+		return nil
+	}
+	_, err := fmt.Fprintf(env.Stdout, "\nWith consumer_names = \"enforce\", calls that this node has served would need these rules:\n%s\n", strings.Join(rules, "\n"))
+	return err
 }
 
 func addPackFacts(facts *cli.Rows, p *agent.Packs) {

@@ -541,6 +541,15 @@ groups:
           summary: '{{ $labels.instance }} cannot load its acl files.'
           description: Clients keep their previous permissions, including those that you meant to remove. A restart would fail.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdaclreloadfailed
+      - alert: LogdAclPoliciesDiffer
+        expr: logd_acl_policy_differs == 1
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.instance }} has an acl policy that no majority of the nodes shares.'
+          description: Whether a call is allowed depends on the node that gets it. A permission that you have removed may still work.
+          runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdaclpoliciesdiffer
       - alert: LogdGossipCannotJoin
         expr: increase(logd_gossip_join_failures_total[10m]) > 0
         for: 15m

@@ -20,6 +20,7 @@ import (
 	"github.com/logd-io/logd/internal/settings/reload"
 	"github.com/logd-io/logd/pkg/agent/internal/cluster"
 	"github.com/logd-io/logd/pkg/agent/internal/declared"
+	"github.com/logd-io/logd/pkg/agent/internal/drift"
 	"github.com/logd-io/logd/pkg/agent/internal/duplicate"
 	"github.com/logd-io/logd/pkg/agent/internal/monitor"
 	"github.com/logd-io/logd/pkg/agent/internal/nodedir"
@@ -118,6 +119,7 @@ type Agent struct {
 	topics   *monitor.TopicMeter
 	observer *monitor.Observer
 	surveyor *monitor.Surveyor
+	drift    *drift.Watch
 	table    *adminpage.Topics
 	page     *adminpage.Page
 	admin    *telemetry.Admin

@@ -94,6 +94,7 @@ func (a *Agent) openGossip() error {
 			Expect:   a.cfg.BootstrapExpect,
 			Version:  a.deps.Version,
 			Cluster:  a.replica.View().ClusterID,
+			Policy:   a.authz.Digest(),
 		},
 		Ask:        a.duplicates.Ask,
 		IsGone:     a.roster.IsRemoved,

@@ -7,6 +7,7 @@ import (
 	"syscall"
 
 	"github.com/logd-io/logd/internal/observe/adminpage"
+	"github.com/logd-io/logd/pkg/agent/internal/drift"
 	"github.com/logd-io/logd/pkg/agent/internal/monitor"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/replica/datadir"
@@ -39,11 +40,12 @@ func (a *Agent) openMonitor() error {
 	}
 	a.table = a.topics.NewTable()
 	a.table.ShowConsumers(a.surveyor.ForPage)
+	a.drift = &drift.Watch{ID: a.id, Rules: a.authz, Gossip: a.gossip, Events: a.events, Logger: a.logger.Named("acl")}
 	register := a.deps.Registry.Register
 	if err := errors.Join(
 		register(monitor.PeerMetrics(a.id, a.replica, a.autopilot.State)), register(monitor.TopicMetrics(a.topics)), register(monitor.ConsumerMetrics(a.surveyor)),
 		register(monitor.QuotaMetrics(a.replica.Topics())), register(monitor.PackMetrics(a.replica)), register(monitor.BucketMetrics(a.replica, a.bucket.PointInterval)),
-		register(monitor.GroupMetrics(a.surveyor)),
+		register(monitor.GroupMetrics(a.surveyor)), register(a.drift.Metric()),
 	); err != nil {
 		return fmt.Errorf("register metrics: %w", err)
 	}
@@ -105,7 +107,7 @@ func (a *Agent) openAdmin() (err error) {
 	status := func() any { return a.status() }
 	content := &monitor.Page{
 		ID: a.id, Version: a.deps.Version, RPCAddr: a.addrs.RPC, GossipAddr: a.addrs.Gossip, Began: a.began, TLS: a.tls,
-		Replica: a.replica, Members: a.gossip.Members, NotReady: a.readiness.NotReady, Topics: a.topics, Table: a.table,
+		Replica: a.replica, Members: a.gossip.Members, NotReady: a.readiness.NotReady, Topics: a.topics, Table: a.table, ACLWarnings: a.drift.Warnings,
 	}
 	a.page, err = adminpage.New(adminpage.Config{
 		View: content.View, Status: status, Events: a.events, Logger: a.logger.Named("page"),

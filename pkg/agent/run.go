@@ -85,6 +85,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	startWhenSettled("autopilot", a.autopilot.Run)         // promotes and removes servers
 	startPart("acl", a.authz.Run)                          // reloads the policy when its files change
 	startPart("revocations", a.revoked.Run)                // reloads revoked_file when it changes
+	startWhenSettled("acl digests", a.drift.Run)           // compares the policy with those of the other nodes
 	startWhenSettled("membership", a.roster.Sync)          // saves addresses and updates tags
 	startWhenSettled("disk tag", func(ctx context.Context) error { return a.roster.AnnounceDisk(ctx, a.replica.IsDiskLow) })
 	startWhenSettled("gossip cleanup", a.roster.ForgetRemoved) // forgets removed nodes

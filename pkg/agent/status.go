@@ -38,6 +38,7 @@ type Status struct {
 	Addrs     Addrs    `json:"addresses"`
 	Member    string   `json:"member,omitempty"` // the node's path in ZooKeeper, if it is registered there
 	Members   []Member `json:"members"`
+	ACL       ACL      `json:"acl"`
 
 	// Deprecated: Use Next.
 	Visible uint64 `json:"-"`
@@ -50,6 +51,16 @@ type Topics struct {
 	Holder   string   `json:"holds_most,omitempty"` // the topic that holds most disk space
 	Held     uint64   `json:"held_bytes"`
 	Warnings []string `json:"warnings"`
+}
+
+// ACL describes the access policy that is in force on a node.
+type ACL struct {
+	// Policy is the digest of the model, the rules and ConsumerNames, or "none" if roles decide alone.
+	Policy        string `json:"policy"`
+	ConsumerNames string `json:"consumer_names"` // off, warn or enforce
+	// MissingRules are the lines that "enforce" would have needed for the calls at this node under "warn".
+	MissingRules []string `json:"missing_rules"`
+	Warnings     []string `json:"warnings"` // why other nodes may decide differently
 }
 
 // Packs describes the compressed files with the older records.
@@ -97,6 +108,8 @@ type Member struct {
 	DiskLow bool `json:"disk_low"`
 	// GossipAddress is the ip:port at which this node gossips with the member.
 	GossipAddress string `json:"gossip_address,omitempty"`
+	// Policy is a node's ACL.Policy. It is empty for a proxy, and for a node of a release that announces none.
+	Policy string `json:"policy,omitempty"`
 }
 
 // Addrs holds the addresses that a node has bound, as host:port. The node writes them to
@@ -135,7 +148,14 @@ func (a *Agent) status() Status {
 	if a.registrar != nil {
 		s.Member = a.registrar.Member()
 	}
+	s.ACL = ACL{
+		Policy: a.authz.Digest(), ConsumerNames: string(a.authz.ConsumerNames()),
+		MissingRules: append([]string{}, a.authz.MissingRules()...), Warnings: append([]string{}, a.drift.Warnings()...),
+	}
 	for _, m := range monitor.Members(a.gossip.Members(), v.Peers) {
+		if m.ID == a.id { // gossip learns of a change a moment later, and a standalone node has no gossip
+			m.Policy = s.ACL.Policy
+		}
 		s.Members = append(s.Members, Member(m))
 	}
 	return s

@@ -55,6 +55,7 @@ type Member struct {
 	DiskLow    bool   // its disk is below the reserve
 	Version    string
 	Cluster    string // uuid; empty: in no cluster yet
+	Policy     string // the digest of a node's access policy; empty: unknown
 }
 
 // memberOf converts a member of Serf. It fails if the member lacks valid logd tags.
@@ -80,7 +81,7 @@ func memberOf(m serf.Member) (Member, error) {
 		RPCAddr:    tags.RPCAddr,
 		GossipAddr: gossipAddr(&m),
 		HasState:   tags.HasState, Expect: tags.Expect, Draining: tags.Draining, DiskLow: tags.DiskLow,
-		Version: tags.Version, Cluster: tags.Cluster,
+		Version: tags.Version, Cluster: tags.Cluster, Policy: tags.Policy,
 	}, nil
 }
 

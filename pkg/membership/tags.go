@@ -18,6 +18,7 @@ type Tags struct {
 	DiskLow  bool
 	Version  string
 	Cluster  string // uuid; empty: in no cluster yet
+	Policy   string // the digest of a node's access policy; empty: unknown
 }
 
 // The keys on the wire. They are short because all tags of a member must fit into TagsBytes.
@@ -31,6 +32,7 @@ const (
 	tagDiskLow  = "low"
 	tagVersion  = "ver"
 	tagCluster  = "id"
+	tagPolicy   = "acl"
 )
 
 // TagsBytes is the limit of a member's encoded tags. Memberlist panics above it, so encodeTags
@@ -51,12 +53,17 @@ func checkSpace(role Role, t Tags) error {
 	if len(t.Cluster) < uuidBytes {
 		t.Cluster = strings.Repeat("x", uuidBytes)
 	}
+	if t.Policy != "" && len(t.Policy) < policyBytes {
+		t.Policy = strings.Repeat("x", policyBytes)
+	}
 	_, err := encodeTags(role, t)
 	return err
 }
 
-// uuidBytes is the length of a cluster's uuid.
-const uuidBytes = 36
+const (
+	uuidBytes   = 36 // the length of a cluster's uuid
+	policyBytes = 12 // the length of a policy's digest
+)
 
 func checkRole(role Role) error {
 	if role != RoleStorage && role != RoleProxy {
@@ -87,6 +94,7 @@ func encodeTags(role Role, t Tags) (map[string]string, error) {
 	put(tagRPCAddr, t.RPCAddr)
 	put(tagVersion, t.Version)
 	put(tagCluster, t.Cluster)
+	put(tagPolicy, t.Policy)
 	if t.Expect > 0 {
 		put(tagExpect, strconv.Itoa(t.Expect))
 	}
@@ -112,7 +120,7 @@ func decodeTags(m map[string]string) (Role, Tags, error) {
 		return "", Tags{}, err
 	}
 	t := Tags{
-		RPCAddr: m[tagRPCAddr], Version: m[tagVersion], Cluster: m[tagCluster],
+		RPCAddr: m[tagRPCAddr], Version: m[tagVersion], Cluster: m[tagCluster], Policy: m[tagPolicy],
 		HasState: m[tagState] == "1", Draining: m[tagDraining] == "1", DiskLow: m[tagDiskLow] == "1",
 	}
 	if s := m[tagExpect]; s != "" {

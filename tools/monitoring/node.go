@@ -348,6 +348,9 @@ func Node() Dashboard {
 			graph("Reloads", "none", "Of certificates and acl files, per interval.",
 				query{`sum by (result) (increase(logd_tls_reloads_total{@}[$__rate_interval]))`, "certificates {{result}}"},
 				query{`sum by (result) (increase(logd_acl_reloads_total{@}[$__rate_interval]))`, "acl {{result}}"}),
+			graph("Policies", "none", "\"differs\" is 1 while no majority shares a node's acl policy. Rules are missing if calls lack them under consumer_names = \"warn\".",
+				query{`logd_acl_policy_differs{@}`, "differs on " + perNode},
+				query{`logd_acl_missing_rules{@}`, "rules missing on " + perNode}),
 		}},
 		{"Process", processPanels("logd")},
 	})

@@ -714,6 +714,17 @@ groups:
     for: 5m
     labels:
       severity: warning
+  - alert: LogdAclPoliciesDiffer
+    annotations:
+      description: Whether a call is allowed depends on the node that gets it. A permission
+        that you have removed may still work.
+      runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdaclpoliciesdiffer
+      summary: '{{ $labels.instance }} has an acl policy that no majority of the nodes
+        shares.'
+    expr: logd_acl_policy_differs == 1
+    for: 15m
+    labels:
+      severity: warning
   - alert: LogdGossipCannotJoin
     annotations:
       description: The other members are unreachable, or have a different gossip key

@@ -27,6 +27,7 @@ type Page struct {
 	NotReady            func() []string
 	Topics              *TopicMeter
 	Table               *adminpage.Topics
+	ACLWarnings         func() []string
 }
 
 // View returns this node's state for the admin page.
@@ -66,6 +67,9 @@ func (p *Page) View() *adminpage.View {
 		page.Answers = append(page.Answers, adminpage.Answer{Question: "Storage is healthy", Text: "No", Tone: adminpage.Bad, Why: strings.Join(warnings, "; ")})
 		page.Self.State = "storage fault"
 		page.Self.Tone = adminpage.Bad
+	}
+	if warnings := p.ACLWarnings(); len(warnings) > 0 {
+		page.Answers = append(page.Answers, adminpage.Answer{Question: "All nodes allow the same", Text: "No", Tone: adminpage.Warn, Why: strings.Join(warnings, "; ")})
 	}
 	if rs.DiskLow {
 		page.Self.State = "disk low"
@@ -206,7 +210,7 @@ type Member struct {
 	Voter, Draining          bool
 	Version, OldID           string
 	DiskLow                  bool
-	GossipAddress            string
+	GossipAddress, Policy    string
 }
 
 // Members describes the members of gossip, with their roles in Raft's configuration.
@@ -218,7 +222,8 @@ func Members(gossip []membership.Member, configured []replica.Peer) (members []M
 		}
 		members = append(members, Member{
 			ID: m.ID, Role: string(m.Role), State: m.State.String(), Address: addr, Draining: m.Draining, Version: m.Version, DiskLow: m.DiskLow, GossipAddress: m.GossipAddr,
-			Voter: slices.ContainsFunc(configured, func(p replica.Peer) bool { return p.ID == m.ID && p.Voter }),
+			Policy: m.Policy,
+			Voter:  slices.ContainsFunc(configured, func(p replica.Peer) bool { return p.ID == m.ID && p.Voter }),
 		})
 	}
 	setOldIDs(members, configured)
