@@ -136,6 +136,8 @@ func commands(build telemetry.Build) []cli.Command {
 			restoreCommand(),
 		),
 		cli.Task("Manage certificates and keys",
+			cli.Command{Name: "acl", Synopsis: "Check an access policy"},
+			aclCheckCommand(),
 			cli.Command{Name: "tls", Synopsis: "Create and show certificates"},
 			cli.Command{Name: "tls ca", Synopsis: "Create the cluster's certificate authority"},
 			cli.Command{Name: "tls cert", Synopsis: "Issue certificates for processes and people"},
