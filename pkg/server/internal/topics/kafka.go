@@ -117,8 +117,8 @@ func (k *Kafka) findVisible(by call.Caller, wanted *nodev1.DescribeTopicsRequest
 		return catalog.Topic{}, kafkaerr.New(kerr.InvalidTopicException, "%v", err)
 	}
 	if !by.CanSee(name) {
-		return catalog.Topic{}, by.Deny(fmt.Errorf("%q has no permission on topic %q, and needs produce or consume: %s",
-			by.Principal, name, by.Grant.Remedy(name, authz.Consume)))
+		return catalog.Topic{}, by.Deny(fmt.Errorf("%q has no permission on topic %q, and needs produce or consume.read: to let it read, %s",
+			by.Principal, name, by.Grant.Remedy(name, authz.Read)))
 	}
 	return k.Catalog.Find(name)
 }
