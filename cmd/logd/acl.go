@@ -33,6 +33,7 @@ acl check -acl-policy policy.csv -acl-consumer-names enforce alice consume.group
 				"acl.policy":         "`file` with the rules",
 				"acl.model":          "`file` with the casbin model. Default: the configuration's, or the built-in one",
 				"acl.consumer_names": "`off|warn|enforce`. Default: the configuration's, or off",
+				"revoked_file":       "`file` with revoked principals. Default: the configuration's, or none",
 			})
 			var q aclcheck.Question
 			fs.StringVar(&q.Via, "via", "", "`name` of the proxy that makes the call; that of logd serve is named proxy. Default: the principal calls a node")

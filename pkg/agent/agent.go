@@ -216,12 +216,13 @@ func (a *Agent) openACL() (err error) {
 	if err != nil {
 		return fmt.Errorf("acl: %w", err)
 	}
+	a.authz.SetProtected(a.cfg.Topics.Protect)
 	return nil
 }
 
 func (a *Agent) openRevoked() (err error) {
 	a.revoked, err = revoked.Open(revoked.Config{
-		Path: a.cfg.RevokedFile, Program: "logd", Logger: a.logger.Named("acl"), Registerer: a.deps.Registry,
+		Path: a.cfg.RevokedFile, Program: "logd", Logger: a.logger.Named("acl"), Registerer: a.deps.Registry, OnChange: a.authz.SetRevoked,
 	})
 	a.revoked.Enforce(a.tls)
 	return err

@@ -40,6 +40,7 @@ func (a *Agent) reload(load func() (config.Node, error)) (result telemetry.Reloa
 			result.Warnings = append(result.Warnings, doubt)
 		}
 		a.policy.Reload(&next)
+		a.authz.SetProtected(next.Topics.Protect)
 		a.replica.Consumers().AllowImplicitQueues(next.Queues.IsImplicit())
 		a.server.SetRates(rates(&next))
 	}))

@@ -47,6 +47,7 @@ type Authorizer struct {
 type version struct {
 	policy     *policy       // nil: only roles decide
 	names      ConsumerNames // has no effect without a policy
+	bans       bans
 	missing    missingRules  // filled under NamesWarn
 	superseded chan struct{} // closed after the next version is in force
 }
@@ -174,13 +175,14 @@ func (v *version) check(c Caller, method, topic string, needs actionSet) *Denied
 	deny := func(r reason, a Action) *DeniedError {
 		return &DeniedError{Caller: c, Method: method, Action: a, Topic: topic, reason: r, object: object, version: v}
 	}
-	if c.Proxied {
-		if c.Role != proxy {
-			return deny(notAProxy, Impersonate)
-		}
-		if !v.canActAs(c) {
-			return deny(notAllowed, Impersonate)
-		}
+	if c.Proxied && c.Role != proxy {
+		return deny(notAProxy, Impersonate)
+	}
+	if v.bans.checkRevoked(c) != nil {
+		return deny(isRevoked, 0)
+	}
+	if c.Proxied && !v.canActAs(c) {
+		return deny(notAllowed, Impersonate)
 	}
 	if IsPublic(method) {
 		return nil

@@ -29,6 +29,7 @@ const (
 	noPrincipal                     // a proxy has not named the principal
 	proxyMayNotManage               // the principal has Manage, but its proxy does not
 	foreignName                     // under NamesEnforce, no rule gives the name of the cursor, queue or group to the principal
+	isRevoked                       // revoked_file names the principal
 )
 
 // Error ends with the rule to add, or says why none can help.
@@ -39,6 +40,8 @@ func (e *DeniedError) Error() string {
 	switch e.reason {
 	case wrongRole:
 		return fmt.Sprintf("%s: role %s (%s) may not call this method, and no rule can change that%s", e.Method, c.Role, name, roleAdvice(e.Method))
+	case isRevoked:
+		return fmt.Sprintf("%s: %v", e.Method, e.version.bans.checkRevoked(c))
 	case notAProxy:
 		return fmt.Sprintf("logd-original-principal: only a proxy speaks for others, %s is of role %s", name, c.Role)
 	case noPrincipal:
@@ -111,6 +114,8 @@ func (e *DeniedError) label() string {
 	switch e.reason {
 	case wrongRole:
 		return "role"
+	case isRevoked:
+		return "revoked"
 	case notAProxy, noPrincipal:
 		return Impersonate.String()
 	}

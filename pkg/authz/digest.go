@@ -19,8 +19,8 @@ import (
 // noRules is the digest of an Authorizer that decides by role alone.
 const noRules = "none"
 
-// Digest returns 12 hex digits that stand for all that decides now: the model, the rules and ConsumerNames. Two nodes with
-// the same digest give the same answers. It returns "none" if roles decide alone.
+// Digest returns 12 hex digits that stand for all that decides now: the model, the rules, ConsumerNames, the revocations
+// and the protected topics. Two nodes with the same digest give the same answers. It returns "none" if roles decide alone.
 func (a *Authorizer) Digest() string {
 	inputs := a.current.Load().digestInputs()
 	if len(inputs) == 0 {
@@ -34,6 +34,12 @@ func (a *Authorizer) Digest() string {
 func (v *version) digestInputs() (lines []string) {
 	if v.policy != nil {
 		lines = append(lines, "policy "+v.policy.digest, "consumer_names "+string(cmp.Or(v.names, NamesOff)))
+	}
+	if digest := v.bans.revoked.Digest(); digest != "" {
+		lines = append(lines, "revoked "+digest)
+	}
+	if len(v.bans.protected) > 0 {
+		lines = append(lines, "protect "+strings.Join(v.bans.protected, " "))
 	}
 	return lines
 }

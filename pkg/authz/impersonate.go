@@ -25,6 +25,9 @@ const (
 func (a *Authorizer) CheckPrincipal(proxyName, principal string) error {
 	v := a.current.Load()
 	c := Caller{Role: proxy, Name: proxyName, Principal: principal, Proxied: true}
+	if err := v.bans.checkRevoked(c); err != nil {
+		return err
+	}
 	switch {
 	case !v.canActAs(c):
 		return errors.New(v.mayNotActAs(c))

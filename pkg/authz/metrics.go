@@ -15,13 +15,14 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		return prometheus.Opts{Namespace: "logd", Subsystem: "acl", Name: name, Help: help}
 	}
 	m := &metrics{
-		denied:  prometheus.NewCounterVec(prometheus.CounterOpts(opts("denied_total", "Calls denied, by action; \"role\" if the caller's role forbade the call.")), []string{"action"}),
+		denied:  prometheus.NewCounterVec(prometheus.CounterOpts(opts("denied_total", "Calls denied, by action; \"role\" if the caller's role forbade the call, and \"revoked\" for a revoked principal.")), []string{"action"}),
 		reloads: prometheus.NewCounterVec(prometheus.CounterOpts(opts("reloads_total", "Reloads of the acl files, after a change or on request.")), []string{"result"}),
 		last:    prometheus.NewGaugeVec(prometheus.GaugeOpts(opts("last_reload_timestamp_seconds", "Unix time of the last acl reload with that result; 0: never.")), []string{"result"}),
 		failing: prometheus.NewGauge(prometheus.GaugeOpts(opts("reload_failing", "1 while the acl files do not load and older rules are in force."))),
 		errors:  prometheus.NewCounter(prometheus.CounterOpts(opts("errors_total", "Calls denied because the acl could not be evaluated."))),
 	}
 	m.denied.WithLabelValues("role")
+	m.denied.WithLabelValues("revoked")
 	for _, a := range []Action{Produce, Consume, Admin, Join, Impersonate, Manage} { // the others count as one of these
 		m.denied.WithLabelValues(a.String())
 	}

@@ -183,12 +183,16 @@ func (a *Authorizer) activate(src sources, p *policy, names ConsumerNames) {
 	a.failed = nil
 	a.metrics.failing.Set(0)
 	a.metrics.reloaded("ok")
-	next := &version{policy: p, names: names, superseded: make(chan struct{})}
+	a.supersede(&version{policy: p, names: names, bans: a.current.Load().bans, superseded: make(chan struct{})})
+	a.warnIfWritable()
+	a.logger.Info("new acl files are in force", "policy", a.files.Policy, "model", a.files.Model, "consumer_names", a.ConsumerNames(), "digest", a.Digest())
+}
+
+// supersede puts a version in force. mu is held.
+func (a *Authorizer) supersede(next *version) {
 	next.inheritMissing(a.current.Load())
 	// Put the new rules in force first, and then close the channel. A stream that sees it closed
 	// will find the new rules.
 	old := a.current.Swap(next)
 	close(old.superseded)
-	a.warnIfWritable()
-	a.logger.Info("new acl files are in force", "policy", a.files.Policy, "model", a.files.Model, "consumer_names", a.ConsumerNames(), "digest", a.Digest())
 }

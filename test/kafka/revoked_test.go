@@ -11,14 +11,18 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/status"
 
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/net/revoked"
 	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/client"
 	"github.com/logd-io/logd/pkg/devcluster"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
@@ -135,6 +139,59 @@ func TestARevokedCertificateLosesItsConnectionsInEveryProtocol(t *testing.T) {
 				_, err := stream.Recv()
 				require.NoError(t, err)
 			}
+		})
+	}
+}
+
+// A proxy's own file ends the calls of a token's principal. The nodes' file ends them too, if the proxy has missed the change.
+func TestARevokedPrincipalLosesItsCallsInEveryProtocol(t *testing.T) {
+	t.Parallel()
+	for at, want := range map[string]codes.Code{"proxy": codes.Unauthenticated, "node": codes.PermissionDenied} {
+		t.Run(at, func(t *testing.T) {
+			t.Parallel()
+			c := start(t, oneNode, withRevokedFiles(t), withRules(t, "p, alice, *, consume"))
+			c.produceOne()
+			c.createTopic("orders", 1)
+			files := map[string]string{"proxy": emptyRevokedFile(t), "node": c.Nodes()[0].Config().RevokedFile}
+			tokens := filepath.Join(t.TempDir(), "tokens")
+			writeTokens(t, tokens, token)
+			gateway := c.addProxy(func(conf *config.Proxy) {
+				conf.Listener.TokenFile = tokens
+				conf.Listener.AllowPlaintext = true
+				conf.RevokedFile = files["proxy"]
+			})
+			log := logv1.NewLogClient(testutil.Dial(t, gateway.Addr(), nil, client.WithToken(token)))
+			stream := openStream(t, log)
+			tailURL := "http://" + gateway.Addr() + "/v1/topics/default/records"
+			tail, err := testutil.Open(testutil.Context(t, testTimeout), testutil.OneShot(), tailURL, "Accept", "text/event-stream", "Authorization", "Bearer "+token)
+			require.NoError(t, err)
+			defer tail.Body.Close()
+			require.Equal(t, http.StatusOK, tail.StatusCode)
+			kafka := dial(t, gateway.broker)
+			require.Zero(t, logIn(kafka, token))
+
+			testutil.ReplaceFile(t, files[at], "principal Alice")
+			require.Equal(t, want, status.Code(requireStreamEnds(t, stream)))
+			_, err = log.Consume(t.Context(), &logv1.ConsumeRequest{})
+			require.Equal(t, want, status.Code(err))
+			require.ErrorContains(t, err, "is revoked")
+			events, err := io.ReadAll(tail.Body)
+			require.NoError(t, err)
+			require.Contains(t, string(events), "revoked")
+			require.Contains(t, testutil.Get(t.Context(), t, tailURL, "Authorization", "Bearer "+token).Body, "is revoked")
+			if at == "proxy" {
+				requireEnds(kafka)
+				require.Equal(t, kerr.SaslAuthenticationFailed.Code, logIn(dial(t, gateway.broker), token))
+			} else {
+				require.Equal(t, kerr.TopicAuthorizationFailed.Code, ask[*kmsg.FetchResponse](kafka, endlessFetch("orders")).Topics[0].Partitions[0].ErrorCode)
+			}
+			c.produceOne() // other principals go on
+
+			testutil.ReplaceFile(t, files[at], "")
+			testutil.Eventually(t, testTimeout, func() error {
+				_, err := log.Consume(t.Context(), &logv1.ConsumeRequest{})
+				return err
+			})
 		})
 	}
 }

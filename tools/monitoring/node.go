@@ -351,6 +351,9 @@ func Node() Dashboard {
 			graph("Policies", "none", "\"differs\" is 1 while no majority shares a node's acl policy. Rules are missing if calls lack them under consumer_names = \"warn\".",
 				query{`logd_acl_policy_differs{@}`, "differs on " + perNode},
 				query{`logd_acl_missing_rules{@}`, "rules missing on " + perNode}),
+			graph("Revocations", "none", "The lines of revoked_file that are in force. \"failing\" is 1 while the file does not load.",
+				query{`logd_revocations{@}`, perNode},
+				query{`logd_revocations_failing{@}`, "failing on " + perNode}),
 		}},
 		{"Process", processPanels("logd")},
 	})

@@ -3,10 +3,12 @@ package aclcheck
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/internal/net/revoked"
 	"github.com/logd-io/logd/pkg/authz"
 )
 
@@ -22,15 +24,23 @@ type Result struct {
 
 // Ask answers a question by the acl of a configuration. The error is for a malformed question, or files that do not load.
 func Ask(from config.From, q Question) (Result, error) {
-	acl, err := loadACL(from)
+	node, err := loadACL(from)
 	if err != nil {
 		return Result{}, err
 	}
+	acl := node.ACL
 	rules, err := authz.Open(authz.Options{
 		Files: authz.Files{Model: acl.Model, Policy: acl.Policy}, ConsumerNames: authz.ConsumerNames(acl.ConsumerNames),
 	})
 	if err != nil {
 		return Result{}, err
+	}
+	if node.RevokedFile != "" {
+		list, err := revoked.Read(node.RevokedFile)
+		if err != nil {
+			return Result{}, fmt.Errorf("revoked_file: %w", err)
+		}
+		rules.SetRevoked(list)
 	}
 	answer, err := rules.Ask(q)
 	if missing := rules.MissingRules(); len(missing) > 0 {
@@ -39,22 +49,21 @@ func Ask(from config.From, q Question) (Result, error) {
 	return Result{Allowed: answer.Allowed, Reason: answer.Why}, err
 }
 
-// loadACL returns the acl block of a configuration for logd agent or logd serve.
-func loadACL(from config.From) (config.ACL, error) {
+// loadACL returns a configuration for logd agent or logd serve, of which only acl and revoked_file have to be valid.
+func loadACL(from config.From) (config.Node, error) {
 	node, err := config.LoadNode(from)
-	acl := node.ACL
 	err = aboutACL(err)
 	if err != nil {
 		serve, serveErr := config.LoadServe(from)
 		if aboutACL(serveErr) != nil {
-			return acl, err
+			return node, err
 		}
-		acl = serve.ACL
+		node = serve.Node()
 	}
-	if acl.Policy == "" {
-		return acl, errors.New("there is no policy to check: give -acl-policy, or a -config with acl { policy }. Without a policy, roles decide alone")
+	if node.ACL.Policy == "" {
+		return node, errors.New("there is no policy to check: give -acl-policy, or a -config with acl { policy }. Without a policy, roles decide alone")
 	}
-	return acl, nil
+	return node, nil
 }
 
 // aboutACL returns err without the problems of other settings. A policy is also checked on machines that lack a node's
