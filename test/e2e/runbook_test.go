@@ -20,14 +20,18 @@ import (
 )
 
 // applyDirective carries out a runbook's <!-- test: … --> comment, which describes an event that the operator does not
-// type, such as the loss of a machine.
-func (s *site) applyDirective(what string) {
+// type, such as the loss of a machine. previous is the block before the comment.
+func (s *site) applyDirective(what string, previous docBlock) {
 	s.t.Helper()
 	verb, place, _ := strings.Cut(what, " ")
 	data := filepath.Join(s.dir, place, "var/lib/logd/data")
 	switch verb {
 	case "play": // run the chapter that this chapter builds on
 		s.runChapter(place)
+	case "save": // save the previous block as a file of the workstation
+		testutil.ReplaceFile(s.t, filepath.Join(s.dir, "operator", place), strings.Join(previous.body, "\n")+"\n")
+	case "edit": // add the settings of the previous block to files of the workstation
+		addSettings(s.t, filepath.Join(s.dir, "operator", place), strings.Join(previous.body, "\n")+"\n")
 	case "lose": // lose the machine and its disk
 		s.kill(place)
 		require.NoError(s.t, os.RemoveAll(filepath.Join(s.dir, place)))
@@ -101,7 +105,7 @@ func (s *site) runChapter(chapter string) {
 	skipped := false // whether the last commands belong to another test, or to none
 	for i, b := range blocks {
 		if b.info == "test" {
-			s.applyDirective(b.body[0])
+			s.applyDirective(b.body[0], blocks[max(i, 1)-1])
 			continue
 		}
 		if b.info == "text" && !skipped {
