@@ -110,7 +110,9 @@ func (s *Service) find(ctx context.Context, by call.Caller, given string) (none 
 			return none, nil, err
 		}
 		if cursors := s.Catalog.CursorsNamed(name); exists && isKafkas(g, cursors) {
-			return g, cursors, nil
+			// CanUseGroup reports no rule that is missing under consumer_names = "warn".
+			_, _, err := by.PermitGroup([]byte(record.GroupOfCursor(name)))
+			return g, cursors, err
 		}
 	}
 	return none, nil, apierr.GroupNotFound{Group: given}
