@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -75,6 +76,9 @@ func TestAReaderCannotMoveTheGroupOfAnotherTeam(t *testing.T) {
 	other.are(nil, other.commit(3, "", 0))
 }
 
+// doneParameter finds the parameter done in the description of a route, where it may be a reference.
+var doneParameter = regexp.MustCompile(`"name":\s*"done"|/parameters/finishes"`)
+
 // The routes come from the API's description, so a new one is tried too.
 func TestEveryHTTPRouteOfAConsumerNeedsItsName(t *testing.T) {
 	t.Parallel()
@@ -99,8 +103,8 @@ func TestEveryHTTPRouteOfAConsumerNeedsItsName(t *testing.T) {
 	tried := 0
 	for pattern, operations := range api.Paths {
 		for method, operation := range operations {
-			takesDone := strings.Contains(string(operation), `/done"`) || strings.Contains(strings.ReplaceAll(string(operation), " ", ""), `"name":"done"`)
-			if method == "parameters" || !takesDone && !strings.Contains(pattern, "s/{name}") {
+			takesDone := doneParameter.Match(operation)
+			if !takesDone && !strings.Contains(pattern, "s/{name}") {
 				continue
 			}
 			method, path := strings.ToUpper(method), variables.Replace(pattern)
