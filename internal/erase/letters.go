@@ -104,7 +104,7 @@ func (p *partitionPlan) checkNoQueues(ctx context.Context, t *topic) error {
 	queues, err := p.cluster.queues(ctx, t.name)
 	if len(queues) > 0 {
 		dead := t.name + record.DeadSuffix
-		return apierr.PermissionDenied{Why: fmt.Sprintf("topic %s has queues, so erasing also needs the permissions manage and consume on %s", t.name, record.BaseTopic(dead)) + p.askForRule(ctx, dead)}
+		return apierr.PermissionDenied{Why: fmt.Sprintf("topic %s has queues, so erasing also needs the permissions manage and consume.read on %s", t.name, record.BaseTopic(dead)) + p.askForRule(ctx, dead)}
 	}
 	return err
 }
@@ -154,7 +154,7 @@ func (p *partitionPlan) checkHidden() error {
 		return nil
 	}
 	return apierr.PermissionDenied{Why: fmt.Sprintf("the dead letters in topic %s were not searched, and may be copies of the records; "+
-		"repeat the erasure with the permissions manage and consume there too", strings.Join(p.letters.hidden, " and ")) + p.letters.advice}
+		"repeat the erasure with the permissions manage and consume.read there too", strings.Join(p.letters.hidden, " and ")) + p.letters.advice}
 }
 
 func (p *partitionPlan) checkDoubtful() error {
