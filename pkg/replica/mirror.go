@@ -31,7 +31,7 @@ func (r *Replica) ChangeMirror(ctx context.Context, c entry.MirrorChange) (machi
 	if err := e.awaitMigration(ctx); err != nil {
 		return 0, err
 	}
-	if c.Restore.IsSet && c.Op == entry.Abort {
+	if c.DeletesTopics() {
 		c.Restore.Time = r.stamp()
 	}
 	// A restore may have filled the disk, and its abort frees that space.

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"maps"
 
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
@@ -15,7 +16,7 @@ type Loss = retention.Loss
 func (r *Replica) openRetention() {
 	r.retention = retention.NewEnforcer(retention.Config{
 		Catalog: r.topics, Log: r.store.Log(), Clock: r.clock, Settings: r.settings, SegmentBytes: r.cfg.SegmentBytes,
-		Agreed: r.cfg.AgreedRetain, Outdated: r.cfg.OutdatedTopics, ForgetDead: r.consumers.ForgetDead,
+		Agreed: r.cfg.AgreedRetain, Outdated: r.sparedTopics, ForgetDead: r.consumers.ForgetDead,
 		FlushTo: func(position record.Position) {
 			if p := r.Packer(); p != nil {
 				p.FlushTo(position)
@@ -23,6 +24,22 @@ func (r *Replica) openRetention() {
 		},
 		SpareBytes: r.spareBytes, Logger: r.logger.With("node", r.cfg.ID), Registerer: r.cfg.Registerer,
 	}, r.cfg.Retain)
+}
+
+// sparedTopics returns Config.OutdatedTopics, and the partitions that logd topic restore has yet to finish. The queues of a
+// restored topic return last, so its dead letters would meanwhile expire by the cluster's age instead of their dead_age.
+func (r *Replica) sparedTopics() map[string]record.TopicConfig {
+	outdated := r.cfg.OutdatedTopics()
+	restoring := r.topics.Restoring()
+	if len(restoring) == 0 {
+		return outdated
+	}
+	spared := make(map[string]record.TopicConfig)
+	maps.Copy(spared, outdated)
+	for _, t := range restoring {
+		spared[t.Name] = t.Config
+	}
+	return spared
 }
 
 // spareBytes returns this node's free space above its reserve. It is 0 near the reserve, and while a follower is below its own.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
@@ -27,8 +28,8 @@ func (e *TopicRestoreError) Error() string {
 }
 
 // CheckRestore returns a *TopicRestoreError while the named topic or partition is being restored, whether it exists or not.
-// A reader would take a part of its records or cursors for all of them. Call it before the lookup that it guards: afterwards,
-// the restore may have ended since a lookup that has found half a topic.
+// A reader would take a part of its records or cursors for all of them. Call it before the lookup that it guards. In the other
+// order, the restore could end just after the lookup has found half a topic.
 func (c *Catalog) CheckRestore(name string) error {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
@@ -41,6 +42,20 @@ func (c *Catalog) checkRestore(name string) error {
 		return &TopicRestoreError{record.BaseTopic(name)}
 	}
 	return nil
+}
+
+// Restoring returns the partitions for which CheckRestore fails.
+func (c *Catalog) Restoring() (rows []Topic) {
+	for _, l := range c.Links() {
+		if !l.IsRestore || l.State != entry.Follow {
+			continue
+		}
+		for _, name := range entry.WithLetters(l.Patterns[0]) {
+			found, _ := c.Rows(name) // the topic may be missing; a node that replays its log does not lead
+			rows = append(rows, found...)
+		}
+	}
+	return rows
 }
 
 // FindForClient is Find with CheckRestore, as of the same moment.

@@ -38,7 +38,7 @@ func (u *Update) Add(c entry.Control) {
 		for i := range m.Bindings {
 			u.Bases = append(u.Bases, record.BaseTopic(m.Bindings[i].Name))
 		}
-		if m.Restore.IsSet && m.Op == entry.Abort {
+		if m.DeletesTopics() {
 			u.Bases = append(u.Bases, entry.WithLetters(m.Patterns[0])...)
 		}
 		u.All = u.All || m.Op == entry.Promote

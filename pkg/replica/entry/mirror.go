@@ -156,7 +156,7 @@ type MirrorChange struct {
 	Restore RestoreChange // from format 5 on
 }
 
-var restoreOps = [...]string{Follow: "begin", Promote: "finish", Abort: "abort"}
+var restoreOps = [...]string{Follow: "begin", Clear: "delete a topic for", Promote: "finish", Abort: "abort"}
 
 func (c *MirrorChange) String() string {
 	if c.Restore.IsSet && c.Op < Bind {

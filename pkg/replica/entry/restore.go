@@ -1,7 +1,6 @@
 package entry
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 
@@ -9,15 +8,22 @@ import (
 	"github.com/logd-io/logd/pkg/replica/row"
 )
 
-// logd topic restore copies one topic from a private node, as a mirror would. Format 5 marks its link, and the three changes
+// logd topic restore copies one topic from a private node, as a mirror would. Format 5 marks its link, and the changes
 // of such a link have the layout of mirrorjobs.go:
 //
 //	Follow   begins the restore. Its only pattern is the topic's name
+//	Clear    deletes a topic that stands in its way
 //	Promote  finishes it
 //	Abort    deletes the copies, and ends it
 
-// Abort ends the link of a restore without its topic. It shares its value with Unseal, which such a link never needs.
-const Abort = Unseal
+// These share their values with changes that the link of a restore never needs.
+const (
+	// Clear deletes the present topic, or a topic of its dead letters. Unlike an ordinary deletion, it fails once an abort has
+	// let clients write there again.
+	Clear = Seal
+	// Abort ends the link without its topic.
+	Abort = Unseal
+)
 
 // RestoreChange is what a MirrorChange has in addition if it changes the link of a restore.
 type RestoreChange struct {
@@ -25,14 +31,22 @@ type RestoreChange struct {
 	// LastErasure is for Follow: the time of the topic's last erasure, as the command has seen it. After a further erasure, the
 	// change is refused.
 	LastErasure int64
-	// Time is for Abort, which counts as a deletion of the topic at that time. The leader sets it.
+	// Time is for Clear and Abort, which count as deletions at that time. The leader sets it.
 	Time int64
+	// TopicID is for Clear.
+	TopicID uint64
 }
 
 func (r *RestoreChange) fields(c *row.Codec) {
 	c.Bool(1, &r.IsSet)
 	row.Int(c, 2, &r.LastErasure)
 	row.Int(c, 3, &r.Time)
+	row.Int(c, 4, &r.TopicID)
+}
+
+// DeletesTopics reports whether c is a Clear or an Abort.
+func (c *MirrorChange) DeletesTopics() bool {
+	return c.Restore.IsSet && (c.Op == Clear || c.Op == Abort)
 }
 
 // CheckRestoredName returns a *record.InvalidError unless a restore can give its topic that name.
@@ -54,9 +68,8 @@ func (c *MirrorChange) checkRestore() error {
 	if c.Restore == (RestoreChange{}) {
 		return nil
 	}
-	isLinkOp := c.Op == Follow || c.Op == Promote || c.Op == Abort
-	if !c.Restore.IsSet || !isLinkOp || len(c.Patterns) != 1 {
-		return errors.Join(ErrMalformed, errors.New("a restore has one topic, and only begins, finishes or aborts"))
+	if !c.Restore.IsSet || c.Op >= Bind || len(c.Patterns) != 1 {
+		return ErrMalformed
 	}
 	return CheckRestoredName(c.Patterns[0])
 }

@@ -40,6 +40,8 @@ func (m *Machine) changeRestore(old Link, link int, c *entry.MirrorChange, resul
 	case old.State != entry.Follow:
 		// An abort after the promotion would delete acknowledged records. A promotion after the abort would report a success.
 		return NotFollowing
+	case c.Op == entry.Clear:
+		return m.clearForRestore(&old, c.Restore, result)
 	case c.Op == entry.Abort:
 		m.abortRestore(link, c.Restore.Time, result)
 		return Accepted
@@ -60,6 +62,18 @@ func (s *topics) judgeRestore(name string, lastErasure int64) Verdict {
 		return Stale
 	}
 	return Accepted
+}
+
+// clearForRestore deletes a topic that the link covers. A topic that is gone counts as deleted, so the entry may be repeated.
+func (m *Machine) clearForRestore(l *Link, c entry.RestoreChange, result *Result) Verdict {
+	t := m.topics.byID.Get(c.TopicID)
+	switch {
+	case t == nil:
+		return Accepted
+	case !l.Patterns.Match(t.Name) || isPartition(t.Name):
+		return Conflict
+	}
+	return m.deleteTopic(&entry.TopicChange{Op: entry.Delete, Name: t.Name, ID: t.ID, Time: c.Time}, result)
 }
 
 // abortRestore deletes the copies and ends the link. With two entries, a command that still runs could copy more in between.

@@ -31,6 +31,13 @@ func (m *target) datedErasure(topic string, at int64) []byte {
 	return entry.Erase(&manifest.Erase{Topic: t.ID, Ranges: []manifest.Range{{From: 0, To: 1}}, Time: at})
 }
 
+func (m *target) clearEntry(topic string) []byte {
+	t, _ := m.Topic(topic)
+	return entry.ChangeMirror(entry.MirrorChange{
+		Op: entry.Clear, Peer: sourceUUID, Patterns: entry.Patterns{"t"}, Restore: entry.RestoreChange{IsSet: true, TopicID: t.ID},
+	})
+}
+
 func deleteEntry(topic string) []byte {
 	return entry.ChangeTopic(entry.TopicChange{Op: entry.Delete, Name: topic})
 }
@@ -52,7 +59,11 @@ func TestARestoreKeepsClientsOutUntilItsPromotion(t *testing.T) {
 	present, _ := m.Topic("t")
 	m.requireVerdict(machine.Conflict, bindEntry(entry.Binding{Name: "t", SourceID: 7, TargetID: present.ID, First: 1}))
 
-	m.requireVerdict(machine.Accepted, deleteEntry("t"))
+	m.requireVerdict(machine.Conflict, m.clearEntry("t2"))
+	deletion := m.clearEntry("t")
+	for range 2 {
+		m.requireVerdict(machine.Accepted, deletion)
+	}
 	m.requireVerdict(machine.Restoring, entry.ChangeTopic(entry.TopicChange{Op: entry.Create, Name: "t"}))
 	m.requireVerdict(machine.Accepted, bindEntry(entry.Binding{Name: "t", SourceID: 7}))
 	m.requireVerdict(machine.Accepted, m.copyEntry(sourceUUID, 7, 0, 2))
@@ -82,6 +93,7 @@ func TestAnAbortDeletesOnlyTheCopies(t *testing.T) {
 	require.Equal(t, []string{"default", "t.dead"}, left)
 
 	// The aborted command may still run.
+	m.requireVerdict(machine.NotFollowing, m.clearEntry("t.dead"))
 	m.requireVerdict(machine.NotFollowing, bindEntry(entry.Binding{Name: "t", SourceID: 7}))
 	m.requireVerdict(machine.NotFollowing, restoreEntry(entry.Promote, sourceUUID, "t", 0))
 	m.requireVerdict(machine.Restoring, linkEntry(entry.Follow, sourceUUID, "t"))
