@@ -38,6 +38,14 @@ type Selection struct {
 	Uncommitted bool
 	// AcceptDamage exports what Salvage finds, with placeholders for lost records. It implies Uncommitted.
 	AcceptDamage bool
+
+	withLetters bool  // Topic also selects its dead letters
+	madeAt      int64 // the time for the header; 0: now
+}
+
+// has reports whether the export has the records of the named row.
+func (s *Selection) has(row string) bool {
+	return export.Scope(s.Topic).Has(row) || s.withLetters && entry.Patterns{s.Topic}.Match(row)
 }
 
 // Export writes the selected records, cursors and queues to w. The cluster may have newer ones than this node. Corruption,
@@ -47,7 +55,7 @@ func (o *Node) Export(w io.Writer, s Selection, progress func(index, last uint64
 	if o.Task != nil && o.Task.Kind != datadir.TaskRebuild && !o.IsSalvaging() {
 		return ExportResult{}, &datadir.UnfinishedError{Dir: o.dir, Kind: o.Task.Kind}
 	}
-	x := exporter{node: o, progress: progress}
+	x := exporter{node: o, selection: s, progress: progress}
 	err := x.findEnd(s.Uncommitted)
 	if err == nil && s.AcceptDamage {
 		x.Salvage, err = o.Salvage(progress)
@@ -64,12 +72,13 @@ func (o *Node) Export(w io.Writer, s Selection, progress func(index, last uint64
 // exporter is one run of Export.
 type exporter struct {
 	ExportResult
-	node     *Node
-	records  *records
-	progress func(index, last uint64) error // may be nil
-	topics   []Topic                        // in the order of ExportResult.Topics
-	needed   []export.Topic                 // exported without records; see export.Scope.Needs
-	begin    record.Position                // no record of the export lies below it
+	node      *Node
+	selection Selection
+	records   *records
+	progress  func(index, last uint64) error // may be nil
+	topics    []Topic                        // in the order of ExportResult.Topics
+	needed    []export.Topic                 // exported without records; see export.Scope.Needs
+	begin     record.Position                // no record of the export lies below it
 }
 
 // plan determines the topics to export and their offsets. It reads only as much of the log as the range [from, to)
@@ -81,12 +90,12 @@ func (x *exporter) plan(scope export.Scope, from, to record.Offset) error {
 		return corruption
 	}
 	m := x.records.m
-	x.topics = slices.DeleteFunc(x.node.topicsOf(m), func(t Topic) bool { return !scope.Has(t.Name) })
+	x.topics = slices.DeleteFunc(x.node.topicsOf(m), func(t Topic) bool { return !x.selection.has(t.Name) })
 	if len(x.topics) == 0 {
 		return errors.Join(fmt.Errorf("this node knows no topic %q", scope), corruption)
 	}
 	x.begin = floorOf(x.topics)
-	if err := x.refuseLosses(scope, from, to); err != nil {
+	if err := x.refuseLosses(from, to); err != nil {
 		return err
 	}
 	if err := x.findFirst(from); err != nil {
@@ -119,7 +128,7 @@ func (x *exporter) plan(scope export.Scope, from, to record.Offset) error {
 	}
 	hasQueue := slices.ContainsFunc(x.Consumers, func(c export.Consumer) bool { return c.Queue })
 	for t := range m.Topics() {
-		if scope.Needs(t.Name, hasQueue) {
+		if scope.Needs(t.Name, hasQueue) && !x.selection.has(t.Name) {
 			x.needed = append(x.needed, export.Topic{
 				Name: t.Name, First: t.Next, Next: t.Next, Config: t.Config, ID: t.ID, AppendOnlyFrom: t.AppendOnlyFrom, KafkaSettings: t.KafkaSettings,
 			})
@@ -147,12 +156,12 @@ func (x *exporter) openRecords() error {
 }
 
 // refuseLosses returns an error if the packs lack a selected record. A topic would otherwise seem to begin after it.
-func (x *exporter) refuseLosses(scope export.Scope, from, to record.Offset) error {
+func (x *exporter) refuseLosses(from, to record.Offset) error {
 	if isCorrupt, err := x.records.hasCorruptRun(x.begin); !isCorrupt || x.Salvage != nil {
 		return err
 	}
 	lost, err := x.records.losses()
-	lost = slices.DeleteFunc(lost, func(l Loss) bool { return !scope.Has(l.Topic) || l.Next <= from || l.First >= to })
+	lost = slices.DeleteFunc(lost, func(l Loss) bool { return !x.selection.has(l.Topic) || l.Next <= from || l.First >= to })
 	if len(lost) > 0 {
 		return fmt.Errorf("%s: export another node, or the other records with -topic, -from and -to; logd inspect verify shows the details", describeLosses(lost))
 	}
@@ -195,7 +204,9 @@ func (x *exporter) findFirst(from record.Offset) error {
 var errLacksRecords = errors.New("the entries lack records that a checkpoint counts; logd inspect verify says more")
 
 func (x *exporter) write(w io.Writer) error {
-	out, err := export.NewWriter(w, export.NewHeader(x.node.Cluster, export.Join(x.Topics, x.needed), x.Consumers...))
+	header := export.NewHeader(x.node.Cluster, export.Join(x.Topics, x.needed), x.Consumers...)
+	header.MadeAt = cmp.Or(x.selection.madeAt, header.MadeAt)
+	out, err := export.NewWriter(w, header)
 	if err != nil {
 		return err
 	}

@@ -30,15 +30,21 @@ func (b *listedBucket) thaw(p *bucket.Point) (m *machine.Machine, _ error) {
 	return m, err
 }
 
-// searchPoint returns the newest restore point whose parts are complete, for a bucket whose head leads to none. Only the head had
-// its time, so it returns that of the point before, which may be zero.
-func (b *listedBucket) searchPoint() (_ *machine.Machine, after time.Time, _ error) {
+// pointParts returns the names of the objects of each restore point, by its term and index.
+func (b *listedBucket) pointParts() map[manifest.Number][]string {
 	parts := map[manifest.Number][]string{}
 	for name := range b.sizes {
 		if n, ok := bucket.PointOf(name); ok {
 			parts[n] = append(parts[n], name)
 		}
 	}
+	return parts
+}
+
+// searchPoint returns the newest restore point whose parts are complete, for a bucket whose head leads to none. Only the head had
+// its time, so it returns that of the point before, which may be zero.
+func (b *listedBucket) searchPoint() (_ *machine.Machine, after time.Time, _ error) {
+	parts := b.pointParts()
 	for _, n := range slices.Backward(slices.SortedFunc(maps.Keys(parts), manifest.Number.Compare)) {
 		loaded := loadedParts{Store: b, data: map[string][]byte{}}
 		p, err := loaded.load(b, parts[n])
