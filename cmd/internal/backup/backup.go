@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -16,6 +17,7 @@ import (
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"
 	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
 	"github.com/logd-io/logd/pkg/replica/export"
 )
 
@@ -25,6 +27,10 @@ type Options struct {
 	From, To record.Offset        // as for export.Narrow
 	Timeout  time.Duration        // how long to wait for the next record
 	Progress func(records uint64) // receives the number written so far
+
+	// WithLetters adds the dead letters of Topic, which must be a bare name. Either may be missing. It needs the permission
+	// to back up all topics.
+	WithLetters bool
 
 	pageBytes uint32 // of a plan; 0 outside tests
 }
@@ -146,10 +152,14 @@ func (b *job) try(ctx context.Context, w io.Writer) (transient bool, err error) 
 
 // makePlan asks the node which topics, offsets, cursors and queues the backup will contain.
 func (b *job) makePlan(ctx context.Context) (transient bool, err error) {
+	scope := b.Topic
+	if b.WithLetters { // a node plans one topic or all
+		scope = ""
+	}
 	// Every released node is a source, whatever its format: an operator backs a cluster up before upgrading it.
 	for _, candidate := range []source{pagedSource(b.node), b.node, legacySource(b.node)} {
 		b.source = candidate
-		b.plan, err = b.source.plan(ctx, b.Topic)
+		b.plan, err = b.source.plan(ctx, scope)
 		_, isPaged := b.source.(pagedSource)
 		isOldProxy := isPaged && err != nil && strings.Contains(err.Error(), "is not for clients of a proxy")
 		if cli.Code(err) != "Unimplemented" && !isOldProxy {
@@ -159,7 +169,10 @@ func (b *job) makePlan(ctx context.Context) (transient bool, err error) {
 	if err != nil {
 		return b.isTransient(err), fmt.Errorf("find the end of the log: %w", err)
 	}
-	needed := takeNeeded(b.plan, export.Scope(b.Topic))
+	if b.WithLetters {
+		b.plan.Topics = slices.DeleteFunc(b.plan.Topics, func(t *nodev1.BackupTopic) bool { return !entry.Patterns{b.Topic}.Match(t.GetName()) })
+	}
+	needed := takeNeeded(b.plan, export.Scope(scope))
 	b.topics = nil
 	for _, t := range b.plan.GetTopics() {
 		b.topics = append(b.topics, exportTopic(t))

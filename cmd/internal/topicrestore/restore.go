@@ -1,0 +1,231 @@
+// Package topicrestore is logd topic restore. It brings one topic back into a running cluster, from a backup or from a restore
+// point in a bucket. It imports the topic into a private node, applies the erasures there, and mirrors it into the cluster.
+// DESIGN.md has the steps and the rules.
+package topicrestore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/pkg/replica/entry"
+)
+
+// Options says what to restore.
+type Options struct {
+	Topic   string // its name in the source
+	As      string // its name in the cluster; "": the same
+	Source  Source
+	WorkDir string
+
+	// Erasures are applied before any record reaches the cluster. Nil asserts that there were none since the source was made,
+	// which the cluster checks.
+	Erasures  *Erasures
+	RetainAge *time.Duration // replaces the topic's age; may be nil
+	Replace   bool           // allows the deletion of the present topic and its dead letters
+
+	// Approve is called before the cluster changes, and an error cancels the restore. A resumed restore does not ask again.
+	Approve func(*Plan) error
+	// OnStep is called before each step, and may be nil.
+	OnStep func(Step)
+}
+
+// name returns the topic's name in the cluster.
+func (o *Options) name() string { return cmp.Or(o.As, o.Topic) }
+
+// Check returns an error unless the names are valid.
+func (o *Options) Check() error {
+	return cmp.Or(record.CheckBareTopic(o.Topic), entry.CheckRestoredName(o.name()))
+}
+
+// Step is a step of a restore, in words for people.
+type Step string
+
+// The steps, in their order. A restore skips those that it does not need.
+const (
+	Importing Step = "importing the topic into the work directory"
+	Erasing   Step = "applying the erasures"
+	Fencing   Step = "fencing the topic's clients"
+	Awaiting  Step = "waiting for the topic's open transactions; logd transaction abort ends one"
+	Saving    Step = "backing up the present topic"
+	Deleting  Step = "deleting the present topic"
+	Copying   Step = "copying the topic into the cluster"
+	Promoting Step = "opening the topic to its clients"
+	Cleaning  Step = "removing the private node"
+)
+
+// Result describes a finished restore.
+type Result struct {
+	*Plan
+	// Replaced names the backup of what the restore has deleted, if anything.
+	Replaced string `json:"replaced_backup,omitempty"`
+	// WasFinished says that an earlier run has finished the restore.
+	WasFinished bool `json:"was_finished,omitempty"`
+}
+
+// job is one run of Run.
+type job struct {
+	Options
+	env     cli.Env // for progress
+	dir     *workDir
+	cluster *cluster
+	node    *privateNode // nil until it is needed
+}
+
+// Run restores the topic, or resumes the restore in the work directory. connect leads to a node, with an administrator's certificate.
+func Run(ctx context.Context, env cli.Env, connect *cli.Connect, o Options) (_ *Result, err error) {
+	if err := o.Check(); err != nil {
+		return nil, err
+	}
+	j := &job{Options: o, env: env}
+	j.cluster, err = dialCluster(ctx, connect)
+	if err != nil {
+		return nil, err
+	}
+	defer j.cluster.close()
+	j.dir, err = openWorkDir(o.WorkDir)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, j.stopNode(), j.dir.close()) }()
+	return j.run(ctx)
+}
+
+func (j *job) run(ctx context.Context) (*Result, error) {
+	asked, err := j.request()
+	if err != nil {
+		return nil, err
+	}
+	present, err := j.cluster.describe(ctx, j.name())
+	if err != nil {
+		return nil, err
+	}
+	// The cluster's link, and not the work directory, says how far a restore has come. So no kill can set the two apart.
+	saved := &j.dir.state
+	isSame := saved.Request == asked
+	switch link := present.linkState(saved.Peer); {
+	case saved.Cluster != "" && saved.Cluster != present.GetClusterId():
+		return nil, fmt.Errorf("%s belongs to a restore in cluster %s, but -address leads to cluster %s; correct that, or give another -work-dir",
+			j.WorkDir, saved.Cluster, present.GetClusterId())
+	case link == entry.Follow && !isSame:
+		return nil, fmt.Errorf("%s has an unfinished restore with other arguments: %s. Repeat it with those, or end it with -abort", j.WorkDir, saved.Request)
+	case link == entry.Follow:
+		return j.resume(ctx)
+	case link == entry.Promote && isSame && present.isRestoredBy(saved.Peer):
+		return j.finish(true)
+	case j.dir.hasReplaced():
+		return nil, fmt.Errorf("%s has the backup of a topic that an earlier restore has replaced; give another -work-dir, or move that file away", j.dir.replacedFile())
+	case link != 0, !isSame, !saved.IsImported:
+		if err := j.importAnew(ctx, asked, present); err != nil {
+			return nil, err
+		}
+	}
+	if err := j.begin(ctx); err != nil {
+		return nil, err
+	}
+	return j.resume(ctx)
+}
+
+// importAnew replaces whatever the work directory has.
+func (j *job) importAnew(ctx context.Context, asked request, present *description) error {
+	// An import can take hours, so the refusals that need no source come first.
+	if _, err := j.checkPresent(ctx, present); err != nil {
+		return err
+	}
+	j.step(Importing)
+	j.dir.state = state{Request: asked, Peer: uuid.NewString()}
+	// The state goes first. With the old one, a further run would take half a deleted node for a whole import.
+	if err := j.dir.save(); err != nil {
+		return err
+	}
+	if err := j.dir.removeNode(); err != nil {
+		return err
+	}
+	origin, err := j.importTopic(ctx)
+	if err != nil {
+		return err
+	}
+	j.dir.state.Origin = origin
+	j.dir.state.IsImported = true
+	return j.dir.save()
+}
+
+// begin takes the restore from its import to its link. Nothing in the cluster changes before its last call.
+func (j *job) begin(ctx context.Context) error {
+	if err := j.startNode(ctx); err != nil {
+		return err
+	}
+	if err := j.applyErasures(ctx); err != nil {
+		return err
+	}
+	plan, err := j.makePlan(ctx)
+	if err != nil {
+		return err
+	}
+	if err := j.Approve(plan); err != nil {
+		return err
+	}
+	// The operator may have taken long to answer.
+	now, err := j.makePlan(ctx)
+	if err != nil {
+		return err
+	}
+	if now.lastErasure != plan.lastErasure {
+		return errNewErasure
+	}
+	imported, err := j.imported(ctx)
+	if err != nil {
+		return err
+	}
+	j.step(Fencing)
+	j.dir.state.Cluster = now.Cluster
+	j.dir.state.Plan = now
+	j.dir.state.MayReplace = j.Replace
+	if err := j.dir.save(); err != nil {
+		return err
+	}
+	return j.cluster.follow(ctx, j.dir.state.Peer, j.name(), imported.GetNextTopicId(), now.lastErasureOfTarget)
+}
+
+// resume takes the restore from its link to its end.
+func (j *job) resume(ctx context.Context) (*Result, error) {
+	for _, step := range []func(context.Context) error{j.startNode, j.clear, j.copy, j.promote} {
+		err := step(ctx)
+		if errors.Is(err, errAborted) {
+			return nil, err
+		}
+		if err != nil {
+			return nil, fmt.Errorf("%w\nThe restore is unfinished, and the clients of topic %q wait. Repeat the command to resume it, or end it with -abort", cli.Explain(err), j.name())
+		}
+	}
+	return j.finish(false)
+}
+
+func (j *job) promote(ctx context.Context) error {
+	j.step(Promoting)
+	return j.cluster.end(ctx, entry.Promote, j.dir.state.Peer, j.name())
+}
+
+func (j *job) finish(wasFinished bool) (*Result, error) {
+	j.step(Cleaning)
+	if err := errors.Join(j.stopNode(), j.dir.removeNode()); err != nil {
+		return nil, fmt.Errorf("the topic is restored, but the work directory still has its records: %w", err)
+	}
+	result := &Result{Plan: j.dir.state.Plan, WasFinished: wasFinished}
+	if j.dir.hasReplaced() {
+		result.Replaced = j.dir.replacedFile()
+	}
+	return result, nil
+}
+
+func (j *job) step(s Step) {
+	if j.OnStep != nil {
+		j.OnStep(s)
+	}
+}
