@@ -532,6 +532,15 @@ groups:
           summary: '{{ $labels.instance }} could not reload its configuration.'
           description: The previous settings stay in effect. A restart would either fail, or apply settings that a reload cannot change.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdreloadfailed
+      - alert: LogdRevocationsFailing
+        expr: logd_revocations_failing == 1 or logproxy_revocations_failing == 1
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.instance }} cannot load its revoked_file.'
+          description: Keys and principals that you have added still have access there. A restart would fail.
+          runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdrevocationsfailing
       - alert: LogdAclReloadFailed
         expr: logd_acl_reload_failing == 1
         for: 5m
@@ -712,6 +721,24 @@ groups:
           summary: The proxy at {{ $labels.instance }} could not resume consume streams.
           description: A node did not continue at the expected offset, which should never happen. The proxy ended the stream with RESUME_FAILED, so that its client sees no gap.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logproxystreamnotcontinued
+      - alert: LogproxyTokenEndsSoon
+        expr: 0 < logproxy_token_expiry_timestamp_seconds - time() < 7 * 86400
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: A token of {{ $labels.principal }} at {{ $labels.instance }} expires in {{ $value | humanizeDuration }}.
+          description: Clients notice nothing yet. Once it expires, the proxy refuses those that still use it.
+          runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logproxytokenendssoon
+      - alert: LogproxyIssuerUnreachable
+        expr: logproxy_jwt_fetch_failing == 1
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.instance }} cannot fetch the keys of the issuer {{ $labels.issuer }}.'
+          description: Tokens with a known key still work. Those with a new key do not, and a withdrawn key stays trusted.
+          runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logproxyissuerunreachable
       - alert: LogproxyStreamsFail
         expr: sum by (cluster, namespace, job, method, code) (rate(logproxy_requests_total{method=~".*Stream",code=~"DataLoss|Internal|Unavailable|Unknown"}[5m])) > 0
         for: 10m

@@ -711,6 +711,16 @@ spec:
       for: 5m
       labels:
         severity: warning
+    - alert: LogdRevocationsFailing
+      annotations:
+        description: Keys and principals that you have added still have access there.
+          A restart would fail.
+        runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdrevocationsfailing
+        summary: '{{ $labels.instance }} cannot load its revoked_file.'
+      expr: logd_revocations_failing == 1 or logproxy_revocations_failing == 1
+      for: 2m
+      labels:
+        severity: warning
     - alert: LogdAclReloadFailed
       annotations:
         description: Clients keep their previous permissions, including those that you
@@ -935,6 +945,28 @@ spec:
       expr: increase(logproxy_forward_stream_resume_failed_total[1h]) > 0
       labels:
         severity: critical
+    - alert: LogproxyTokenEndsSoon
+      annotations:
+        description: Clients notice nothing yet. Once it expires, the proxy refuses
+          those that still use it.
+        runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logproxytokenendssoon
+        summary: A token of {{ $labels.principal }} at {{ $labels.instance }} expires
+          in {{ $value | humanizeDuration }}.
+      expr: 0 < logproxy_token_expiry_timestamp_seconds - time() < 7 * 86400
+      for: 5m
+      labels:
+        severity: warning
+    - alert: LogproxyIssuerUnreachable
+      annotations:
+        description: Tokens with a known key still work. Those with a new key do not,
+          and a withdrawn key stays trusted.
+        runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logproxyissuerunreachable
+        summary: '{{ $labels.instance }} cannot fetch the keys of the issuer {{ $labels.issuer
+          }}.'
+      expr: logproxy_jwt_fetch_failing == 1
+      for: 15m
+      labels:
+        severity: warning
     - alert: LogproxyStreamsFail
       annotations:
         description: '{{ $labels.method }} has kept failing for ten minutes, and its
