@@ -239,7 +239,7 @@ func (s *Source) Client(alpn string, wantRole Role, wantName string) *tls.Config
 }
 
 // admit returns the identity of the peer. It fails unless the peer is in this cluster, has an
-// allowed role, and passes the source's PeerCheck.
+// allowed role, and passes the check of SetPeerCheck.
 func (m *material) admit(cs tls.ConnectionState, allow []Role) (Identity, error) {
 	id, err := m.mapping.peer(cs)
 	if err != nil {
@@ -255,7 +255,7 @@ func (m *material) admit(cs tls.ConnectionState, allow []Role) (Identity, error)
 		return Identity{}, &RoleError{Subject: subjectOf(cs.PeerCertificates[0]), Got: id, Allowed: allow}
 	}
 	if check := m.check.Load(); check != nil && *check != nil {
-		if err := (*check)(cs.PeerCertificates[0], id); err != nil {
+		if err := (*check)(cs.PeerCertificates[0], id.Name); err != nil {
 			return Identity{}, err
 		}
 	}
@@ -268,6 +268,12 @@ func Peer(cs tls.ConnectionState) (Identity, error) { return Mapping{}.peer(cs) 
 // Peer returns the identity of the peer of a connection that was established with this source.
 func (s *Source) Peer(cs tls.ConnectionState) (Identity, error) {
 	return s.current.Load().mapping.peer(cs)
+}
+
+// PeerName returns the name in the identity that Peer returns.
+func (s *Source) PeerName(cs tls.ConnectionState) (string, error) {
+	id, err := s.Peer(cs)
+	return id.Name, err
 }
 
 func (m Mapping) peer(cs tls.ConnectionState) (Identity, error) {

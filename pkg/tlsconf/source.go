@@ -49,7 +49,7 @@ type Source struct {
 	// current is what handshakes use. Each handshake loads it again. The value is immutable, so
 	// that a reload is a single Store.
 	current atomic.Pointer[material]
-	check   atomic.Pointer[PeerCheck] // nil: there is none
+	check   atomic.Pointer[peerCheck] // nil: there is none
 }
 
 // material is the content of one set of files. It is immutable.
@@ -59,7 +59,7 @@ type material struct {
 	issuer   *x509.Certificate // see Certificates
 	identity Identity
 	mapping  Mapping
-	check    *atomic.Pointer[PeerCheck] // that of the source
+	check    *atomic.Pointer[peerCheck] // that of the source
 }
 
 // Load reads and checks the files. The private key must belong to the certificate. The certificate must
@@ -110,11 +110,13 @@ func (s *Source) Prepare() (apply func(), err error) {
 	return func() { s.current.Store(m) }, nil
 }
 
-// PeerCheck can refuse a peer whose certificate is valid, for example because it is revoked. It must not block.
-type PeerCheck func(cert *x509.Certificate, id Identity) error
+type peerCheck = func(cert *x509.Certificate, name string) error
 
-// SetPeerCheck adds a check to all later handshakes of the source's servers and clients, and to VerifyPeer.
-func (s *Source) SetPeerCheck(check PeerCheck) { s.check.Store(&check) }
+// SetPeerCheck adds a check to all later handshakes of the source's servers and clients, and to VerifyPeer. It can refuse a
+// peer whose certificate is valid, for example because it is revoked. It must not block.
+func (s *Source) SetPeerCheck(check func(cert *x509.Certificate, name string) error) {
+	s.check.Store(&check)
+}
 
 // Certificates returns the certificate in use, and the first CA in its chain to expire. If there are several chains,
 // it picks the chain that stays valid longest. The caller must not change the certificates.

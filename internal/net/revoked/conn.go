@@ -10,35 +10,40 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"github.com/logd-io/logd/internal/net/netlimit"
-	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
+// Source is what this package needs of a *tlsconf.Source.
+type Source interface {
+	PeerName(tls.ConnectionState) (string, error)
+	SetPeerCheck(func(cert *x509.Certificate, name string) error)
+}
+
 // Enforce makes the handshakes of a source fail for revoked peers. The peer then gets a TLS alert, and our log names the cause.
-func (f *File) Enforce(source *tlsconf.Source) {
+func (f *File) Enforce(source Source) {
 	if f == nil {
 		return
 	}
-	source.SetPeerCheck(func(cert *x509.Certificate, id tlsconf.Identity) error {
-		return f.List().Check(Holder{Name: id.Name, Key: KeyOf(cert)})
+	source.SetPeerCheck(func(cert *x509.Certificate, name string) error {
+		return f.List().Check(Holder{Name: name, Key: KeyOf(cert)})
 	})
 }
 
 // trackPeer closes raw when the certificate in state is revoked. It tracks nothing if there is none.
-func (f *File) trackPeer(raw net.Conn, source *tlsconf.Source, state tls.ConnectionState) (untrack func() bool, _ error) {
+func (f *File) trackPeer(raw net.Conn, source Source, state tls.ConnectionState) (untrack func() bool, _ error) {
 	if len(state.PeerCertificates) == 0 {
 		return func() bool { return true }, nil
 	}
-	id, err := source.Peer(state)
+	name, err := source.PeerName(state)
 	if err != nil {
 		return nil, err
 	}
 	// Closing the TLS connection could block, since that writes to the peer.
-	return f.Track(Holder{Name: id.Name, Key: KeyOf(state.PeerCertificates[0])}, func() { _ = raw.Close() })
+	return f.Track(Holder{Name: name, Key: KeyOf(state.PeerCertificates[0])}, func() { _ = raw.Close() })
 }
 
 // TrackAccepted closes a connection of a netlimit.Listener when its peer's certificate is revoked. state is from a handshake
 // with source. After an error, the caller closes the connection.
-func (f *File) TrackAccepted(raw net.Conn, source *tlsconf.Source, state tls.ConnectionState) error {
+func (f *File) TrackAccepted(raw net.Conn, source Source, state tls.ConnectionState) error {
 	if f == nil {
 		return nil
 	}
@@ -52,7 +57,7 @@ func (f *File) TrackAccepted(raw net.Conn, source *tlsconf.Source, state tls.Con
 
 // TrackDialled prepares a client's handshake on raw, with a configuration from source. The handshake must use both results. The
 // connection closes when the server's certificate is revoked. Otherwise a leader would go on sending its log to a stolen node.
-func (f *File) TrackDialled(raw net.Conn, source *tlsconf.Source, conf *tls.Config) (net.Conn, *tls.Config) {
+func (f *File) TrackDialled(raw net.Conn, source Source, conf *tls.Config) (net.Conn, *tls.Config) {
 	if f == nil {
 		return raw, conf
 	}
@@ -74,7 +79,7 @@ type dialled struct {
 	isClosed atomic.Bool
 }
 
-func (c *dialled) track(f *File, source *tlsconf.Source, state tls.ConnectionState) error {
+func (c *dialled) track(f *File, source Source, state tls.ConnectionState) error {
 	untrack, err := f.trackPeer(c.Conn, source, state)
 	if err != nil {
 		return err
@@ -96,7 +101,7 @@ func (c *dialled) Close() error {
 }
 
 // Credentials is credentials.NewTLS for a gRPC client whose connections are tracked as by TrackDialled.
-func (f *File) Credentials(source *tlsconf.Source, conf *tls.Config) credentials.TransportCredentials {
+func (f *File) Credentials(source Source, conf *tls.Config) credentials.TransportCredentials {
 	plain := credentials.NewTLS(conf)
 	if f == nil {
 		return plain
@@ -107,7 +112,7 @@ func (f *File) Credentials(source *tlsconf.Source, conf *tls.Config) credentials
 type trackingCredentials struct {
 	credentials.TransportCredentials
 	file   *File
-	source *tlsconf.Source
+	source Source
 	conf   *tls.Config
 }
 
