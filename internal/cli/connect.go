@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net"
 	"net/url"
+	"os"
 	"strings"
 	"sync"
 	"time"
@@ -33,9 +34,6 @@ const (
 
 // defaultTimeout is the default of -timeout. It also limits connecting for streams that have no timeout.
 const defaultTimeout = 15 * time.Second
-
-// maxTokenBytes limits a token, well below the limit on a call's headers.
-const maxTokenBytes = 4 << 10
 
 // Connect holds the flags of a command that talks to a sidecar or a node.
 type Connect struct {
@@ -93,7 +91,7 @@ func ConnectFlags(fs *flag.FlagSet, env Env, address string) *Connect {
 		"`host:port` or unix:///path of the proxy or node. https://host:port forces TLS, and http://host:port plaintext.\nYou can also set LOGD_ADDR. Default: "+address)
 	if address != Node { // nodes accept no tokens
 		fs.StringVar(&c.TokenFile, "token-file", env.Getenv("LOGD_TOKEN_FILE"),
-			"`file` with your bearer token, of at most 4 KiB. You can also set LOGD_TOKEN_FILE, or put the token in LOGD_TOKEN")
+			"`file` with your bearer token, read again when it changes. You can also set LOGD_TOKEN_FILE, or put the token in LOGD_TOKEN")
 	}
 	c.flags(fs, env, "Without it, the command uses plaintext, or TLS with the system's CAs to send a token to another machine")
 	syntax.DurationVar(fs, &c.Timeout, "timeout", defaultTimeout, "longest `duration` to wait for the response to a call or for the acknowledgement of a record. Default: 15s")
@@ -155,7 +153,11 @@ func (c *Connect) newClient(address string, opts ...grpc.DialOption) (*client.Cl
 	if err != nil {
 		return nil, err
 	}
-	own := []grpc.DialOption{client.WithToken(token)}
+	credentials := client.WithToken(token)
+	if isRenewable(c.TokenFile) {
+		credentials = client.WithTokenFile(c.TokenFile)
+	}
+	own := []grpc.DialOption{credentials}
 	if c.Cert != "" && !isUnix(address) { // it may be a node's forwarded port
 		own = append(own, grpc.WithContextDialer(linger.Dial))
 	}
@@ -217,32 +219,31 @@ func isUnix(address string) bool {
 // machine, its clients connect through that server.
 func (c *Connect) At(id, address string) *Connect {
 	token, err := c.token()
-	return &Connect{Certs: c.Certs, Address: c.Address, Token: token, Timeout: c.Timeout, nodeID: id, nodeAddress: address, tokenErr: err}
+	at := &Connect{Certs: c.Certs, Address: c.Address, Token: token, Timeout: c.Timeout, nodeID: id, nodeAddress: address, tokenErr: err}
+	if isRenewable(c.TokenFile) {
+		at.TokenFile = c.TokenFile
+	}
+	return at
 }
 
-// token returns the bearer token, or "" if there is none. It reads the file only once, since that may be a pipe.
+// token returns the first bearer token, or "" if there is none. It reads the file only once, since that may be a pipe.
 func (c *Connect) token() (string, error) {
 	c.readToken.Do(func() {
-		if c.TokenFile != "" {
-			c.Token, c.tokenErr = readToken(c.TokenFile)
+		if c.TokenFile == "" {
+			return
+		}
+		c.Token, c.tokenErr = files.ReadToken(c.TokenFile)
+		if c.tokenErr != nil {
+			c.tokenErr = fmt.Errorf("-token-file: %w", c.tokenErr)
 		}
 	})
 	return c.Token, c.tokenErr
 }
 
-func readToken(file string) (string, error) {
-	text, err := files.ReadText(file, maxTokenBytes)
-	if err != nil {
-		return "", fmt.Errorf("-token-file: %w", err)
-	}
-	words := strings.Fields(string(text))
-	if len(words) == 0 {
-		return "", fmt.Errorf("-token-file: %s is empty", file)
-	}
-	if len(words) > 1 {
-		return "", fmt.Errorf("-token-file: %s has %d words: it must contain only the token, not the hashes of a proxy's token_file", file, len(words))
-	}
-	return words[0], nil
+// isRenewable returns whether a token's file can be read again. A pipe or the command's input cannot.
+func isRenewable(file string) bool {
+	info, err := os.Stat(file)
+	return err == nil && info.Mode().IsRegular() && file != "/dev/stdin" && !strings.HasPrefix(file, "/dev/fd/")
 }
 
 // Call runs the callback with a new client for the server at c.Address, for at most c.Timeout.

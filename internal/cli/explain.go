@@ -56,7 +56,7 @@ func Explain(err error) error {
 		text = "no response in time: " + message
 	case code == "Unauthenticated" && strings.Contains(message, "plaintext"):
 		text = message + ": " + useTLS
-	case code == "Unauthenticated" && strings.Contains(message, "no token"):
+	case code == "Unauthenticated" && strings.Contains(message, "has no token"):
 		text = "the server needs a token: set LOGD_TOKEN, or give -token-file"
 	case code == "Unauthenticated" && strings.Contains(message, "token"):
 		text = message + ": check LOGD_TOKEN or -token-file"

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/logd-io/logd/internal/rpc/placement"
+	"github.com/logd-io/logd/internal/rpc/tokenerr"
 	"github.com/logd-io/logd/internal/wait"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -35,12 +36,13 @@ var errNotSentButAcked = errors.New("the server acknowledged a record that was n
 // batchWriter sends records with ProduceBatchStream. No record waits for a timer: a message has those that arrived while
 // the previous one was sent.
 type batchWriter struct {
-	topic  string
-	stream logv1.Topics_ProduceBatchStreamClient
-	cancel context.CancelFunc
-	wake   chan struct{} // one token: run has work
-	taken  chan struct{} // one token: run has taken the gathered records, or no more are accepted
-	waits  bool          // see serverWaits
+	topic   string
+	stream  logv1.Topics_ProduceBatchStreamClient
+	cancel  context.CancelFunc
+	wake    chan struct{} // one token: run has work
+	taken   chan struct{} // one token: run has taken the gathered records, or no more are accepted
+	waits   bool          // see serverWaits
+	expires bool          // see canExpire
 
 	spare []byte // the previous message's buffer; only run uses it
 
@@ -82,7 +84,7 @@ func (t *Topic) openWriter(ctx context.Context) (recordWriter, error) {
 	}
 	w := &batchWriter{
 		topic: logTopic[0], stream: stream, cancel: cancel, wake: make(chan struct{}, 1), taken: make(chan struct{}, 1),
-		waits: len(header.Get(record.MetadataStreamWaits)) > 0,
+		waits: len(header.Get(record.MetadataStreamWaits)) > 0, expires: len(header.Get(tokenerr.MetadataExpires)) > 0,
 	}
 	if t.named {
 		w.topic = t.name
@@ -92,6 +94,8 @@ func (t *Topic) openWriter(ctx context.Context) (recordWriter, error) {
 }
 
 func (w *batchWriter) serverWaits() bool { return w.waits }
+
+func (w *batchWriter) canExpire() bool { return w.expires }
 
 // run sends all messages, so no caller blocks in gRPC's flow control, where its context could not end the wait.
 func (w *batchWriter) run(ctx context.Context) {

@@ -76,8 +76,8 @@ func Target(address string) (string, error) {
 }
 
 // Dial returns a client of the proxy or node at address. A nil conf means plaintext, as for a sidecar. An empty conf
-// means TLS with the system's CAs; set its RootCAs to trust others. Pass [WithToken] if the server needs a token.
-// The client connects at its first call. opts are applied after Dial's own options. With any option but [WithToken],
+// means TLS with the system's CAs; set its RootCAs to trust others. Pass [WithToken] or [WithTokenFile] for a token.
+// The client connects at its first call. opts are applied after Dial's own options. With any option but those two,
 // concurrent reads by key share no calls: see [Key.Get].
 func Dial(address string, conf *tls.Config, opts ...grpc.DialOption) (*Client, error) {
 	target, err := Target(address)

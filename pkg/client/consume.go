@@ -115,7 +115,15 @@ func (t *Topic) consume(ctx context.Context, r *reading, onHeader func(position 
 		return nil
 	}
 	request := func() *logv1.TopicConsumeRequest { return t.requestFrom(r.next, r.clean) }
-	return t.readStream(ctx, request, r.lends, func(stream recordStream) error { return r.read(ctx, stream, onHeader, fn) })
+	return t.readStream(ctx, request, r.lends, func(stream recordStream) error {
+		if stream.canExpire() {
+			// After a failure, the read just ends with its token.
+			if pinned, err := t.Pin(ctx); err == nil {
+				t = pinned
+			}
+		}
+		return r.read(ctx, stream, onHeader, fn)
+	})
 }
 
 // read is consume for an open stream.

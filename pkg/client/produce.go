@@ -43,7 +43,7 @@ func (a *Acked) add(ack *acknowledgement) {
 var ErrProducerClosed = errors.New("producer is closed")
 
 // Producer sends records on one stream without waiting for each. Only one goroutine at a time may call
-// Send. Any goroutine may call Progress.
+// Send. Any goroutine may call Progress. If the stream's token expires, the Producer continues with the current one.
 type Producer struct {
 	writer recordWriter
 	cancel context.CancelFunc
@@ -69,7 +69,7 @@ func (c *Client) Producer(ctx context.Context, window int) (*Producer, error) {
 // Producer is [Client.Producer] for the topic.
 func (t *Topic) Producer(ctx context.Context, window int) (*Producer, error) {
 	ctx, cancel := context.WithCancel(ctx)
-	writer, err := t.openWriter(ctx)
+	writer, err := t.openRenewingWriter(ctx)
 	if err != nil {
 		cancel()
 		return nil, err

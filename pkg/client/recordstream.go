@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/logd-io/logd/internal/rpc/batched"
+	"github.com/logd-io/logd/internal/rpc/tokenerr"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 
@@ -17,12 +18,21 @@ import (
 type recordStream struct {
 	grpc.ClientStream
 	decoder *batched.Decoder
+	// hasExpired is set if the stream has ended with its token. The reader's error cannot tell: it may be a callback's.
+	hasExpired *bool
+}
+
+// canExpire waits for the header, and reports whether it announces that the stream's token expires.
+func (s recordStream) canExpire() bool {
+	header, _ := s.Header() // receive returns the error
+	return len(header.Get(tokenerr.MetadataExpires)) > 0
 }
 
 // receive waits for the next response. What the last one has lent is no longer valid.
 func (s recordStream) receive(res proto.Message) error {
 	s.decoder.Release()
 	err := s.RecvMsg(res)
+	*s.hasExpired = err != nil && tokenerr.IsExpired(err)
 	if errors.Is(err, io.EOF) {
 		return io.ErrUnexpectedEOF // a reader stops before the normal end of its stream
 	}
@@ -37,9 +47,11 @@ func (t *Topic) requestFrom(offset uint64, clean *uint64) *logv1.TopicConsumeReq
 // readStream opens a stream, and returns the result of read. The function request says where the reader stands.
 //
 // If compressed records do not decode, readStream calls both again, for a stream of plain records. The node then decodes
-// its own copy, and repairs that if it is corrupt.
+// its own copy, and repairs that if it is corrupt. It also calls both again after the stream's token has expired.
 func (t *Topic) readStream(ctx context.Context, request func() *logv1.TopicConsumeRequest, lends bool, read func(recordStream) error) error {
+	var hasExpired bool
 	attempt := func(withCompressed bool) (hasBadFrames bool, _ error) {
+		hasExpired = false
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel() // ends the stream on every return
 		req := request()
@@ -51,14 +63,21 @@ func (t *Topic) readStream(ctx context.Context, request func() *logv1.TopicConsu
 		if err != nil {
 			return false, err
 		}
-		err = read(recordStream{stream, decoder})
+		err = read(recordStream{stream, decoder, &hasExpired})
 		return decoder.HasBadFrames(), err
 	}
-	hasBadFrames, err := attempt(true)
-	if hasBadFrames {
-		_, err = attempt(false)
+	withCompressed := true
+	for {
+		hasBadFrames, err := attempt(withCompressed)
+		if hasBadFrames && withCompressed {
+			withCompressed = false
+			continue
+		}
+		// Without the topic's id, the next stream could continue at the same offset of a new topic of that name.
+		if !hasExpired || t.named && request().GetTopicId() == 0 {
+			return err
+		}
 	}
-	return err
 }
 
 // readEncoded is like readStream, but passes the encoded responses to each, with one record in each.

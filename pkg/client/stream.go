@@ -12,7 +12,8 @@ import (
 
 // ProduceStream is the bare stream below a Producer, for a program that needs the offset of each
 // record. One goroutine may send while another receives. Records that are sent in quick succession
-// share a message, if the server allows that.
+// share a message, if the server allows that. After its token has expired, the stream ends with DRAINING at its next
+// record. The records without an acknowledgement are then not in the log.
 type ProduceStream struct {
 	writer   recordWriter
 	last     *acknowledgement
@@ -23,6 +24,8 @@ type ProduceStream struct {
 type recordWriter interface {
 	// serverWaits reports whether the server has promised to slow the stream down, and not to refuse it, when it is busy.
 	serverWaits() bool
+	// canExpire reports whether the stream may end because its token expires.
+	canExpire() bool
 	// awaitSpace waits until the writer can take a record of that encoded size. It fails only if ctx ends.
 	awaitSpace(ctx context.Context, size int) error
 	// send takes a record after awaitSpace. size is the result of proto.Size.
@@ -104,6 +107,9 @@ func (t *Topic) openSingleWriter(ctx context.Context) (w singleWriter, err error
 }
 
 func (singleWriter) serverWaits() bool { return false }
+
+// canExpire cannot know, since the header may come late. A token needs an option of Dial, though.
+func (w singleWriter) canExpire() bool { return len(w.topic.client.dialed.opts) > 0 }
 
 // awaitSpace does not wait, since gRPC tells of its flow control only by blocking a send.
 func (singleWriter) awaitSpace(context.Context, int) error { return nil }

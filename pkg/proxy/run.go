@@ -31,7 +31,7 @@ func (p *Proxy) Run(ctx context.Context) error {
 
 	// The parts that serve calls must outlive ctx, whose end only requests the stop.
 	base := context.WithoutCancel(ctx)
-	failed := make(chan error, 14+len(p.certs)+len(p.kafkaListeners)) // one from each part
+	failed := make(chan error, 15+len(p.certs)+len(p.kafkaListeners)) // one from each part
 	start := func(name string, run func(context.Context) error) part {
 		ctx, cancel := context.WithCancel(base)
 		w := part{cancel: cancel, done: make(chan struct{})}
