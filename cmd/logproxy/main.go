@@ -33,6 +33,8 @@ func commands(build telemetry.Build) []cli.Command {
 			validate.Command(proxyConfigKind()),
 			admincmd.Reload("proxy", "gossip.retry_join, log_level, the rates of limits\nand the certificates", adminFlags),
 			drainCommand(),
+			cli.Command{Name: "token", Synopsis: "Make bearer tokens for clients"},
+			tokenAddCommand(),
 		),
 		cli.Task("Monitor and troubleshoot",
 			statusCommand(),

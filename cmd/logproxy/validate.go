@@ -18,7 +18,7 @@ variables alone, give the path /dev/null.
 If the settings are valid, the command also reads the files that they name, unless you set
 -no-files: the certificates, which have to be valid and signed by the CA; their keys; and the
 gossip key. The upstream certificate needs role proxy. Run the command as the proxy's user, who
-must be able to read the files. It binds no port and does not touch data_dir.`,
+must be able to read the files. It binds no port, calls no issuer, and does not touch data_dir.`,
 		Examples: "validate /etc/logproxy\nvalidate -show /etc/logproxy\nvalidate -no-files -format json proxy.hcl",
 		Check:    checkProxyConfig,
 		Typos:    config.ProxyTypos,
