@@ -4,7 +4,7 @@ import {isSum} from './names.js';
 
 const tokenName = 'token ' + location.pathname; // another prefix of this host may lead to another cluster
 
-// session has the last response of /v1/health. onchange runs when the token changes, onrefused after a 401.
+// session has the last response of /v1/health. onchange runs when the token changes, onrefused with the Problem of a 401.
 export const session = {token: sessionStorage.getItem(tokenName) ?? '', health: null, onchange() {}, onrefused() {}};
 
 // The token is no cookie, so no other page can make the browser send it. A new tab asks the open ones for it.
@@ -70,17 +70,24 @@ async function request(method, path, params, {signal, body, budget, headers = {}
   let response, text;
   try {
     // Under the page's policy "no-referrer", a browser may send "Origin: null", which the proxy refuses.
-    response = await fetch(withQuery('../v1/' + path, params), {method, headers, body, signal, referrerPolicy: 'same-origin'});
-    text = await (budget ? readWithin(response, budget) : response.text());
+    response = await fetch(withQuery('../v1/' + path, params), {method, headers, body, signal, referrerPolicy: 'same-origin', redirect: 'manual'});
+    text = await (budget && response.body ? readWithin(response, budget) : response.text());
   } catch (error) {
     signal?.throwIfAborted();
     if (error instanceof TooLarge) throw error;
     throw new Problem(0, {message: 'The proxy does not respond.'});
   }
   if (response.ok) return {text, headers: response.headers};
-  if (response.status === 401 && token === session.token) session.onrefused();
-  const isOurs = text.startsWith('{"code":'); // a reverse proxy has its own error pages
-  throw new Problem(response.status, isOurs ? JSON.parse(text) : {message: `HTTP ${response.status} ${response.statusText}`});
+  const problem = problemOf(response, text);
+  if (problem.status === 401 && token === session.token) session.onrefused(problem);
+  throw problem;
+}
+
+function problemOf({status, statusText, type}, text) {
+  if (text.startsWith('{"code":')) return new Problem(status, JSON.parse(text));
+  // The API never redirects, so this is a reverse proxy that sends people to its login page.
+  if (status === 401 || type === 'opaqueredirect') return new Problem(401, {message: 'Your session has ended.'});
+  return new Problem(status, {message: `HTTP ${status} ${statusText}`}); // a reverse proxy has its own error pages
 }
 
 export const call = async (...args) => JSON.parse((await request(...args)).text || 'null');

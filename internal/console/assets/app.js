@@ -45,6 +45,7 @@ const routes = [
 const main = document.getElementById('main');
 let current; // aborts the requests of the view
 let needsLogin = false;
+let refusal = ''; // why the last request was refused
 
 function show() {
   const isFirst = !current, focused = document.activeElement.id;
@@ -78,7 +79,11 @@ function loginView() {
     if (token === session.token) session.onchange();
     setToken(token);
   };
+  // A reverse proxy such as oauth2-proxy has added the token. Only a reload leads to its login page.
+  const isOfReverseProxy = !session.token && !refusal.includes('has no token');
   return form('form.stack.card.login', send, heading('Sign in'),
+    isOfReverseProxy && h('p.state.warn', {role: 'alert'}, refusal.replace(/^./, (first) => first.toUpperCase())),
+    isOfReverseProxy && h('div.row', button('Reload to sign in again', () => location.reload())),
     session.token && h('p.state.warn', {role: 'alert'}, 'The proxy no longer accepts your token.'),
     field('Token', 'token', {type: 'password', required: true, hint: 'A bearer token of this proxy. The browser forgets it when you close its tabs.'}),
     h('div.row', submit('Sign in'), session.token && button('Sign out', () => setToken(''))));
@@ -104,7 +109,11 @@ function setLogin(isNeeded) {
 }
 
 session.onchange = () => setLogin(false);
-session.onrefused = () => needsLogin || setLogin(true);
+session.onrefused = (problem) => {
+  if (needsLogin) return;
+  refusal = problem.message;
+  setLogin(true);
+};
 addEventListener('hashchange', show);
 document.getElementById('skip').onclick = (event) => {
   event.preventDefault();
