@@ -84,6 +84,7 @@ tls:
 gateway:
   enabled: false
   kafka: false # serves Kafka's clients on port 9092
+  serviceAccountIssuer: "" # the cluster's issuer, to accept tokens of service accounts: docs/ops/identity.md
   replicas: 2
   cpu: 500m
   memoryMiB: 1024

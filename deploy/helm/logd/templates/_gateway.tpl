@@ -1,5 +1,13 @@
+{{/* Not empty if the gateway has a jwt block, whose keys must outlast a restart of the container. */}}
+{{- define "logd.gatewayHasIssuer" -}}
+{{- if or (get .Values.gateway "serviceAccountIssuer") (regexMatch "jwt\\s+\"" (get .Values.gateway "extra")) }}true{{ end }}
+{{- end }}
+
 {{- define "logd.gatewayConfig" -}}
 cluster = {{ .Values.clusterName | quote }}
+{{- if include "logd.gatewayHasIssuer" . }}
+data_dir = "/var/lib/logproxy/data"
+{{- end }}
 
 listener {
   address = "0.0.0.0:8410"
@@ -8,6 +16,15 @@ listener {
     cert_file = "/etc/logproxy/tls/tls.crt"
     key_file  = "/etc/logproxy/tls/tls.key"
   }
+  {{- with get .Values.gateway "serviceAccountIssuer" }}
+  jwt "k8s" {
+    issuer     = {{ quote . }}
+    audience   = "logd"
+    keys_url   = "https://kubernetes.default.svc/openid/v1/jwks"
+    ca_file    = "/var/run/secrets/kubernetes.io/serviceaccount/ca.crt"
+    token_file = "/var/run/secrets/kubernetes.io/serviceaccount/token"
+  }
+  {{- end }}
 }
 {{- if get .Values.gateway "kafka" }}
 

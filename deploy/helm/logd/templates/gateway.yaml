@@ -34,7 +34,7 @@ spec:
       # Longer than drain_delay and drain_timeout together: SIGTERM drains.
       terminationGracePeriodSeconds: {{ include "logd.grace" . }}
       enableServiceLinks: false
-      automountServiceAccountToken: false
+      automountServiceAccountToken: {{ not (empty (get .Values.gateway "serviceAccountIssuer")) }}
       {{- include "logd.podOptions" .Values.gateway | nindent 6 }}
       affinity:
         podAntiAffinity:
@@ -111,7 +111,15 @@ spec:
             - name: tls
               mountPath: /etc/logproxy/tls
               readOnly: true
+            {{- if include "logd.gatewayHasIssuer" . }}
+            - name: data
+              mountPath: /var/lib/logproxy
+            {{- end }}
       volumes:
+        {{- if include "logd.gatewayHasIssuer" . }}
+        - name: data
+          emptyDir: {}
+        {{- end }}
         - name: config
           configMap:
             name: {{ include "logd.name" . }}-gateway

@@ -1,4 +1,4 @@
-# The programs never call the Kubernetes API, so they need no token or role.
+# The programs need no role. Only a gateway with serviceAccountIssuer calls the Kubernetes API, for its public keys.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
