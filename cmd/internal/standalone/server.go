@@ -81,6 +81,9 @@ func Open(conf config.Serve, deps Deps) (_ *Server, err error) {
 	if err != nil {
 		return nil, err
 	}
+	if len(conf.Listener.JWT) > 0 && conf.ACL.Policy == "" {
+		logger.Warn("there is no acl block, so whoever gets a token for the audience of a jwt block may read, write and delete all topics")
+	}
 	s.proxy, err = proxy.Open(proxyConfig(conf, s.tokens, s.node.Addr()), proxy.Deps{
 		Logger: logger.Named("proxy"), Registry: s.proxyMetrics, Tracing: deps.Tracing, Version: deps.Build.Version, NoAdmin: true,
 		KeysDir: dir(conf.DataDir).generated(""),
