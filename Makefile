@@ -244,6 +244,27 @@ test-kafka-memory: ## check that a proxy stays within 256 MiB under 500 demandin
 test-deploy: ## check the files in deploy for Kubernetes, Helm, Nomad and Grafana, against their libraries and our programs
 	cd test/deploy && $(TEST) -p 2 $(TEST_FLAGS) ./...
 
+IDENTITY_TOOLS := $(TOOLS)/identity
+IDENTITY_TEST   = LOGD_TEST_IDENTITY_TOOLS=$(IDENTITY_TOOLS) $(SYSTEM_TEST)
+
+.PHONY: test-identity
+test-identity: $(addprefix $(KAFKA_TOOLS)/,java-4/Driver.class python/installed admin/jars)
+test-identity: build old $(addprefix $(IDENTITY_TOOLS)/,provider/provider.mjs conda/installed) ## follow docs/ops/identity.md with a real issuer, oauth2-proxy, Kubernetes' API server and Kafka's clients; needs micromamba, npm, jq and chromium (TEST_FLAGS)
+	@status=0; \
+	$(IDENTITY_TEST) -run '^TestSystem' $(TEST_FLAGS) ./test/identity -old $(OLD_BIN) || status=1; \
+	(cd test/e2e/browser && $(IDENTITY_TEST) -run '^TestIdentity' $(TEST_FLAGS) .) || status=1; \
+	(cd test/kafka/interop && $(IDENTITY_TEST) -run '^TestIdentity' $(TEST_FLAGS) .) && exit $$status
+
+# Node looks for packages beside the script.
+$(IDENTITY_TOOLS)/provider/provider.mjs: $(addprefix test/identity/provider/,provider.mjs package.json package-lock.json)
+	mkdir -p $(@D) && cp $(filter %.json,$^) $(@D)
+	cd $(@D) && npm ci --ignore-scripts --no-audit --no-fund
+	cp $< $@
+
+$(IDENTITY_TOOLS)/conda/installed:
+	micromamba create -y -q -p $(@D) -c conda-forge oauth2-proxy=7.15 kubernetes-server=1.34 kubernetes-client=1.34 etcd
+	@touch $@
+
 .PHONY: test-nomad
 test-nomad: ## validate the Nomad jobs with the nomad in PATH, or report a skip
 	cd test/deploy && $(TEST) -v -run '^TestNomadValidates' $(TEST_FLAGS) ./nomad
@@ -384,14 +405,15 @@ NODE_EXAMPLES   := examples/workers/worker.mjs
 # Of these, tsc checks the files that begin with @ts-check.
 BROWSER_SCRIPTS := internal/console/assets/*.js test/e2e/browser/testdata/keys.js
 TSC             := $(SCRIPT_TOOLS)/node_modules/.bin/tsc --noEmit --strict --allowJs --skipLibCheck
-lint-scripts: $(KAFKA_TOOLS)/python/installed $(KAFKA_TOOLS)/node/driver.mjs
+lint-scripts: $(KAFKA_TOOLS)/python/installed $(KAFKA_TOOLS)/node/driver.mjs $(IDENTITY_TOOLS)/provider/provider.mjs
 lint-scripts: $(SCRIPT_TOOLS)/installed ## run ruff, mypy, eslint and tsc on the recipes, the console and the Kafka drivers; needs Python, Node 20.19 and npm
 	$(SCRIPT_TOOLS)/bin/ruff check --no-cache --config tools/scripts/ruff.toml $(PYTHON_EXAMPLES) $(KAFKA_DRIVERS)/python
 	$(SCRIPT_TOOLS)/bin/ruff format --no-cache --config tools/scripts/ruff.toml --diff $(PYTHON_EXAMPLES) $(KAFKA_DRIVERS)/python
 	$(SCRIPT_TOOLS)/bin/mypy --strict --cache-dir $(SCRIPT_TOOLS)/cache $(PYTHON_EXAMPLES)
 	$(SCRIPT_TOOLS)/bin/mypy --strict --cache-dir $(SCRIPT_TOOLS)/cache --python-executable $(KAFKA_TOOLS)/python/bin/python $(KAFKA_DRIVERS)/python
-	$(SCRIPT_TOOLS)/node_modules/.bin/eslint -c $(SCRIPT_TOOLS)/eslint.config.mjs $(NODE_EXAMPLES) $(BROWSER_SCRIPTS) $(KAFKA_DRIVERS)/node/driver.mjs
+	$(SCRIPT_TOOLS)/node_modules/.bin/eslint -c $(SCRIPT_TOOLS)/eslint.config.mjs $(NODE_EXAMPLES) $(BROWSER_SCRIPTS) $(KAFKA_DRIVERS)/node/driver.mjs test/identity/provider/provider.mjs
 	$(TSC) --checkJs --module nodenext --lib es2023 --typeRoots $(SCRIPT_TOOLS)/node_modules/@types --types node $(NODE_EXAMPLES) $(KAFKA_TOOLS)/node/driver.mjs
+	$(TSC) --checkJs --module nodenext --lib es2023 --typeRoots $(IDENTITY_TOOLS)/provider/node_modules/@types --types node $(IDENTITY_TOOLS)/provider/provider.mjs
 	$(TSC) --module preserve --lib es2024,dom $(BROWSER_SCRIPTS)
 
 fmt: $(LINT) $(TOOLS)/gen.stamp ## format Go and .proto files

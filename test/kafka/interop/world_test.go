@@ -31,6 +31,7 @@ p, users, *, consume
 g, proxy1, users
 g, proxy2, users
 g, alice, users
+g, app:shop, users
 g, client, users
 p, proxy1, *, manage
 p, proxy2, *, manage

@@ -10,10 +10,11 @@ from contract import COMMAND, OPTIONS, TOPIC, Record, print_record, read_batches
 def settings() -> dict[str, str]:
     result = {"bootstrap.servers": OPTIONS["broker"]}
     result |= {name: value for name, value in OPTIONS.items() if "." in name}
+    if "ca" in OPTIONS:
+        result["ssl.ca.location"] = OPTIONS["ca"]
     if "token" in OPTIONS:
         result |= {
             "security.protocol": "SASL_SSL",
-            "ssl.ca.location": OPTIONS["ca"],
             "sasl.mechanism": "PLAIN",
             "sasl.username": "anyone",
             "sasl.password": OPTIONS["token"],
