@@ -71,7 +71,7 @@ func TestSystemHTTP(t *testing.T) {
 	var token string
 	for _, b := range docBlocks(t, "docs/ops/security.md") {
 		if b.info == "sh token" {
-			token = operator.run("sh", "-ec", strings.Join(b.body, "\n")+"\necho $token")
+			token = operator.run("sh", "-ec", "PATH="+filepath.Dir(w.proxy.Path)+":$PATH\n"+strings.Join(b.body, "\n")+"\necho $token")
 		}
 	}
 	gateway, err := w.AddProxy("")
