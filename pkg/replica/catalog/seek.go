@@ -1,8 +1,10 @@
 package catalog
 
 import (
+	"errors"
 	"math"
 
+	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/pack"
 )
@@ -70,7 +72,44 @@ func (c *Catalog) seekLog(v *View, t *Topic, position record.Position, since int
 		return point{record.Offset(position), uint64(float64(t.splitBytes) * float64(position) / float64(t.split))}, nil
 	}
 	offset, bytes, err := c.log.SeekChain(t.chain(v), uint64(position))
-	return point{record.Offset(offset), bytes}, err
+	p := point{record.Offset(offset), bytes}
+	if err != nil || since == anyTime || t.Origin.ID == 0 {
+		return p, err
+	}
+	p, err = c.skipOlderCopies(v, t, p, since)
+	if errors.As(err, new(*commitlog.OutOfRangeError)) { // the records have just moved into a pack
+		return point{}, ErrRestoring
+	}
+	return p, err
+}
+
+// skipBytes is how much skipOlderCopies reads at once.
+const skipBytes = 256 << 10
+
+// skipOlderCopies moves p, which lies in the log, to the first record of t that was appended at or after since. Copied and
+// restored records keep their old times. So a record of 9:00 may follow another topic's record of 12:00, and the log's own
+// search for 10:00 then stops before it. Packs have the times of each topic, so this reads only the last few minutes of the log.
+func (c *Catalog) skipOlderCopies(v *View, t *Topic, p point, since int64) (point, error) {
+	if p.offset >= t.Next {
+		return p, nil
+	}
+	if first, err := c.log.FindInChain(t.chain(v), uint64(p.offset)); err != nil || first.Timestamp >= since {
+		return p, err
+	}
+	for p.offset < t.Next {
+		batches, err := c.log.ReadChain(t.chain(v), uint64(p.offset), skipBytes, nil)
+		if err != nil {
+			return point{}, err
+		}
+		for _, b := range batches {
+			if b.Timestamp >= since {
+				return p, nil
+			}
+			p.offset = record.Offset(b.TopicOffset + uint64(b.Count))
+			p.bytes += uint64(len(b.Records))
+		}
+	}
+	return point{t.Next, t.Bytes}, nil
 }
 
 // floorOf returns the lowest readable offset of t, which may lie in a hole.
