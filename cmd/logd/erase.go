@@ -35,9 +35,9 @@ The nodes then remove all erased, trimmed and deleted records from their files. 
 for that, also without -topic. Backups and the disks of removed nodes keep their copies.
 A running backup delays its node by up to 2h, which counts only if you give -wait-timeout.
 
-With a bucket, -wait also waits until its objects are deleted, which takes about an hour
-(bucket.delete_delay). It allows 2h more for that, unless you give -wait-timeout. A bucket with
-versioning keeps old versions of the objects.` + manageHelp,
+With a bucket, -wait also waits until its objects are deleted, which takes bucket.delete_delay,
+by default an hour. It allows twice that, and at least 2h, unless you give -wait-timeout. A bucket
+with versioning keeps old versions of the objects.` + manageHelp,
 		Examples: `erase -topic orders -offset 17,20-29
 erase -topic orders -key customer-42 -wait -mirror mirror.hcl
 erase -topic orders -all -yes

@@ -9,8 +9,10 @@ import (
 
 	"github.com/logd-io/logd/internal/cli"
 	"github.com/logd-io/logd/internal/erase"
+	"github.com/logd-io/logd/internal/settings/defaults"
 	"github.com/logd-io/logd/internal/syntax"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/replica/packer"
 )
 
 // delayReporter returns a function that prints why a wait lasts: after a few seconds, and when that changes.
@@ -42,8 +44,14 @@ func withWaitTimeout(ctx context.Context, timeout time.Duration) (_ context.Cont
 	}
 }
 
-// bucketWaitTimeout is ample for the default bucket.delete_delay, and the restore points around it.
-const bucketWaitTimeout = 2 * time.Hour
+// bucketWaitTimeout returns a time that is ample for the cluster's bucket.delete_delay, and the restore points around it.
+func (e *Cluster) bucketWaitTimeout() time.Duration {
+	delay := defaults.BucketDeleteDelay
+	for _, m := range e.Pending {
+		delay = max(delay, packer.DeleteDelayOf(m.Reason))
+	}
+	return 2 * delay
+}
 
 func (j *job) wait(ctx context.Context, e *Cluster) error {
 	if !j.ShouldWait {
@@ -52,13 +60,14 @@ func (j *job) wait(ctx context.Context, e *Cluster) error {
 	var totalTimeout, bucketTimeout time.Duration
 	if j.HasOwnTimeout {
 		totalTimeout = j.WaitTimeout
-	} else {
-		bucketTimeout = j.WaitTimeout + bucketWaitTimeout
 	}
 	ctx, _, stopTotal := withWaitTimeout(ctx, totalTimeout)
 	defer stopTotal()
 	if err := j.waitForDisks(ctx, e); err != nil || e.IsDone {
 		return err
+	}
+	if !j.HasOwnTimeout {
+		bucketTimeout = j.WaitTimeout + e.bucketWaitTimeout()
 	}
 	ctx, _, stopBucket := withWaitTimeout(ctx, bucketTimeout)
 	defer stopBucket()

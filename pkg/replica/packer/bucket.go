@@ -144,5 +144,15 @@ func (p *Packer) whyBucketIsUnpurged(v *catalog.View) string {
 	case failure != "":
 		return "cannot be cleaned: " + failure
 	}
-	return fmt.Sprintf("keeps the old objects for %v (delete_delay) after the next restore point", p.Bucket.DeleteDelay)
+	return fmt.Sprintf(delayReason, p.Bucket.DeleteDelay)
+}
+
+const delayReason = "keeps the old objects for %s (delete_delay) after the next restore point"
+
+// DeleteDelayOf returns the delete_delay that a reason of Unpurged names, or 0.
+func DeleteDelayOf(reason string) time.Duration {
+	var text string
+	_, _ = fmt.Sscanf(reason, delayReason, &text) // another reason leaves the text empty
+	delay, _ := time.ParseDuration(text)
+	return delay
 }
