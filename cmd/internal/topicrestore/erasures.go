@@ -124,8 +124,8 @@ func (e *erasure) setField(name string, value json.RawMessage) error {
 		}
 		return nil
 	case "key":
-		r, err := recordjson.Parse(fmt.Appendf(nil, `{"key":%s,"value":""}`, value)) // as logd consume prints it, also in base64
-		e.key = r.GetKey()
+		var err error
+		e.key, err = recordjson.ParseScalar(value) // as logd consume prints it, also in base64
 		return err
 	case "offsets":
 		text := string(value) // a number needs no quotes
