@@ -44,7 +44,8 @@ type Bucket struct {
 	// value means more requests and smaller objects.
 	RestorePointInterval time.Duration `hcl:"restore_point_interval,optional"`
 	// How long obsolete objects stay, at least twice restore_point_interval. With too low a value, objects disappear
-	// under a running restore. A higher one stores more, and makes erasures take longer.
+	// under a running restore. A higher one lets logd topic restore go back further, but stores more, and makes erasures
+	// take longer.
 	DeleteDelay time.Duration `hcl:"delete_delay,optional"`
 }
 
