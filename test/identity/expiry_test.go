@@ -2,6 +2,7 @@ package identity_test
 
 import (
 	"context"
+	"crypto/rand"
 	"io"
 	"net"
 	"os"
@@ -90,6 +91,7 @@ func TestTheGoClientOutlastsItsTokens(t *testing.T) {
 			require.Equal(t, progress.Sent, progress.Acked)
 			require.Equal(t, progress.Sent, progress.Last+1, "the log has each record once")
 			awaitRead(progress.Sent)
+			require.GreaterOrEqual(t, g.expiredStreams(), 3*7.0)
 			require.Positive(t, testutil.Sum(t, g.metrics, "logproxy_token_expiry_timestamp_seconds"))
 
 			// Without a new token, all streams end with the cause.
@@ -139,6 +141,42 @@ func TestAnExpiredStreamRespondsToAllThatItHasTaken(t *testing.T) {
 	events, err := io.ReadAll(tail.Body)
 	require.NoError(t, err)
 	require.Contains(t, string(events[max(0, len(events)-300):]), "has expired")
+}
+
+func TestAScanOutlastsItsTokens(t *testing.T) {
+	t.Parallel()
+	g := startGateway(t)
+	file := provider.File(t, "")
+	g.replaceToken(file)
+	ctx := testutil.Context(t, timeout)
+	// With gRPC's growing windows, the whole topic could arrive before the token expires.
+	c := g.dial(client.WithTokenFile(file), grpc.WithStaticStreamWindowSize(64<<10))
+	const count = 3000
+	for _, name := range []string{"orders", "wide"} {
+		producer, err := c.Topic(name).Producer(ctx, 0)
+		require.NoError(t, err)
+		for n := range uint64(count) {
+			r := numbered(n)
+			r.Key = []byte(rand.Text())
+			r.Headers = []*logv1.Header{{Key: "padding", Value: make([]byte, 2000)}}
+			_, _ = rand.Read(r.Headers[0].Value) // it never fails
+			require.NoError(t, producer.Send(ctx, r))
+		}
+		require.NoError(t, producer.Close(ctx))
+
+		before := g.expiredStreams()
+		seen := map[string]int{}
+		require.NoError(t, c.Topic(name).Scan(ctx, client.Range{}, func(r *logv1.Record) error {
+			if len(seen)%500 == 0 {
+				g.replaceToken(file)
+			}
+			seen[string(r.GetValue())]++
+			require.Equal(t, 1, seen[string(r.GetValue())])
+			return nil
+		}), name)
+		require.Len(t, seen, count)
+		require.Greater(t, g.expiredStreams(), before)
+	}
 }
 
 func TestATokenFileMayBeRewritten(t *testing.T) {

@@ -20,6 +20,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl/oauth"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/testutil"
@@ -66,7 +67,7 @@ func startGateway(t *testing.T) *gateway {
 		o.Configure = func(n *config.Node) {
 			n.ACL = acl
 			n.Topics.MaxPerPrincipal = 1
-			n.Declared = []config.Topic{{Name: "audit", AppendOnly: true}, {Name: "orders"}}
+			n.Declared = []config.Topic{{Name: "audit", AppendOnly: true}, {Name: "orders"}, {Name: "wide", Partitions: 3}}
 		}
 	})
 	files := g.cluster.Files("proxy1")
@@ -121,6 +122,11 @@ func (g *gateway) replaceToken(file string) {
 	g.setTokens(before + added)
 	testutil.ReplaceFile(g.t, file, token+"\n")
 	g.setTokens(expired + added)
+}
+
+// expiredStreams returns how many streams have ended with DRAINING.
+func (g *gateway) expiredStreams() float64 {
+	return testutil.Sum(g.t, g.metrics, "logproxy_requests_total", "code", codes.Unavailable.String())
 }
 
 func (g *gateway) setTokens(lines string) {

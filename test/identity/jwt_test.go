@@ -59,9 +59,16 @@ func TestRulesAndQuotasFollowThePrincipal(t *testing.T) {
 	for _, name := range []string{"shop", "proxy1", "sso:billing:ann@example.org"} {
 		requirePost(t, g.Addr(), "orders", g.issuer.Token(claims{"aud": "k8s", "sub": name}), http.StatusForbidden, "k8s:"+name)
 	}
-	requirePost(t, g.Addr(), "first", g.person("ann", nil), http.StatusOK, "offset")
-	_, body := post(t, g.Addr(), "second", g.person("ann", nil))
+	// The suggested rule must not become one for another name.
+	requirePost(t, g.Addr(), "orders", g.issuer.Token(claims{"aud": "k8s", "sub": "cn=ann, dc=org"}), http.StatusForbidden, `p, \"k8s:cn=ann, dc=org\", orders`)
+	ann := g.person("<b>ann", nil)
+	requirePost(t, g.Addr(), "first", ann, http.StatusOK, "offset")
+	_, body := post(t, g.Addr(), "second", ann)
 	require.Contains(t, body, "max_per_principal")
+	require.Eventually(t, func() bool {
+		page := testutil.Get(t.Context(), t, "http://"+g.cluster.Nodes()[0].Agent().AdminAddr()+"/")
+		return strings.Contains(page.Body, "sso:billing:&lt;b&gt;ann@example.org")
+	}, timeout, 50*time.Millisecond, "the admin page names the largest user, as text")
 	requirePost(t, g.Addr(), "second", g.person("bob", nil), http.StatusOK, "offset")
 
 	before, after := testutil.SeriesAroundFlood(t, g.metrics, func(i int) { post(t, g.Addr(), "orders", g.person(fmt.Sprint("user", i), claims{"groups": "sales"})) })
