@@ -19,7 +19,7 @@ import (
 
 // openCall is a call that counts how often it was told to end.
 type openCall struct {
-	ctx              context.Context //nolint:containedctx // of the call
+	ctx              context.Context
 	expired, revoked atomic.Int32
 }
 

@@ -5,6 +5,7 @@ import (
 	"crypto"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/go-jose/go-jose/v4"
@@ -43,8 +44,8 @@ func parseKeys(text []byte) ([]jose.JSONWebKey, error) {
 	var set struct {
 		Keys []json.RawMessage `json:"keys"`
 	}
-	if json.Unmarshal(text, &set) != nil {
-		return nil, errors.New(`it is not a JSON Web Key Set, which begins with {"keys":[`)
+	if err := json.Unmarshal(text, &set); err != nil {
+		return nil, fmt.Errorf(`it is not a JSON Web Key Set like {"keys":[...]}: %w`, err)
 	}
 	var usable []jose.JSONWebKey
 	for _, raw := range set.Keys {
