@@ -17,14 +17,16 @@ func (p *Proxy) openTokens(keysDir string, reg prometheus.Registerer) (err error
 		if err != nil {
 			return fmt.Errorf("listener.token_file: %w", err)
 		}
-		if err := reg.Register(tokenExpiries{p.tokens}); err != nil {
-			return err
-		}
+	}
+	// Every proxy registers the metrics of both, which have no series then. The reference lists what is registered.
+	issuers, err := oidc.Open(oidc.Config{Issuers: l.JWT, Dir: keysDir, Logger: p.log.Named("jwt"), Registerer: reg})
+	if err != nil {
+		return err
 	}
 	if len(l.JWT) > 0 {
-		p.issuers, err = oidc.Open(oidc.Config{Issuers: l.JWT, Dir: keysDir, Logger: p.log.Named("jwt"), Registerer: reg})
+		p.issuers = issuers
 	}
-	return err
+	return reg.Register(tokenExpiries{p.tokens})
 }
 
 // canAdmitNobody returns whether all clients need a JWT, and no issuer's keys are known. Such a proxy is not ready, so a
@@ -35,10 +37,10 @@ func (p *Proxy) canAdmitNobody() bool {
 }
 
 var tokenExpiryDesc = prometheus.NewDesc("logproxy_token_expiry_timestamp_seconds",
-	"The earliest expiry among a principal's lines in listener.token_file, as Unix time. An expired line counts until it is removed.",
+	"When the next of a principal's tokens in listener.token_file expires, as Unix time. Expired tokens do not count.",
 	[]string{"principal"}, nil)
 
-// tokenExpiries is the metric of a token file. It has a series for each principal with a token that expires.
+// tokenExpiries is the metric of a token file. It has a series for each principal with a token that will expire.
 type tokenExpiries struct{ file *tokens.File }
 
 func (tokenExpiries) Describe(out chan<- *prometheus.Desc) { out <- tokenExpiryDesc }

@@ -92,7 +92,7 @@ func TestTheGoClientOutlastsItsTokens(t *testing.T) {
 			require.Equal(t, progress.Sent, progress.Last+1, "the log has each record once")
 			awaitRead(progress.Sent)
 			require.GreaterOrEqual(t, g.expiredStreams(), 3*7.0)
-			require.Positive(t, testutil.Sum(t, g.metrics, "logproxy_token_expiry_timestamp_seconds"))
+			require.Greater(t, testutil.Sum(t, g.metrics, "logproxy_token_expiry_timestamp_seconds", "principal", "shop"), float64(time.Now().Unix()))
 
 			// Without a new token, all streams end with the cause.
 			last, err := orders.Producer(ctx, 0)

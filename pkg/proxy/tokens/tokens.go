@@ -64,7 +64,7 @@ type Grant struct {
 	shorten context.CancelFunc
 }
 
-// File has the tokens of a file. It is safe for concurrent use. Find and Verify take a nil File for an empty one.
+// File has the tokens of a file. It is safe for concurrent use. Find, Verify and Expiries take a nil File for an empty one.
 type File struct {
 	path   string
 	grants atomic.Pointer[[]*Grant] // immutable; replaced under mu
@@ -134,11 +134,16 @@ func (f *File) Verify(token string) (*Grant, error) {
 	return grant, nil
 }
 
-// Expiries returns the earliest expiry of each principal that has a token with one.
+// Expiries returns the next expiry of each principal that has one ahead.
 func (f *File) Expiries() map[string]time.Time {
+	if f == nil {
+		return nil
+	}
 	earliest := map[string]time.Time{}
+	now := time.Now()
 	for _, g := range *f.grants.Load() {
-		if isEarlier(g.Expires, earliest[g.Principal]) {
+		// An expired line that nobody has removed would otherwise hide the next expiry.
+		if g.Expires.After(now) && isEarlier(g.Expires, earliest[g.Principal]) {
 			earliest[g.Principal] = g.Expires
 		}
 	}
