@@ -242,7 +242,8 @@ var allowedLabels = map[string]string{
 	"grpc_service": "ours, or other", "grpc_type": "four, or other", "goversion": "one", "limit": "four", "source": "four", "why": "four", "method": "of our services, or other",
 	"outcome": "of throttle", "peer": "nodes of the Raft configuration", "reason": "of control", "result": "at most seven", "revision": "one", "role": "two", "setting": "tls, upstream.tls, listener.tls",
 	"state": "three", "consumer": "at most 50 at a time", "kind": "of consumers or quotas", "op": "of a bucket", "direction": "two", "api": "the served APIs of Kafka",
-	"group": "at most 200 at a time, or 1,000 pairs with topic",
+	"group":  "at most 200 at a time, or 1,000 pairs with topic",
+	"issuer": "the jwt blocks", "principal": "those whose lines in token_file have an expiry; never a claim",
 	"topic": "at most 50 that the operator lists, or those of consumer and group", "upstream": "nodes in the table, and at most 64", "use": "of membudget", "verdict": "three", "version": "one",
 }
 
