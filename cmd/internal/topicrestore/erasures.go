@@ -157,6 +157,8 @@ func (x *Erasures) String() string {
 type tally struct {
 	Lines   uint64 `json:"lines"`
 	Records uint64 `json:"records"` // with their copies
+	// Unmatched has the numbers of the lines whose key has no record in the source. Keys are bytes, so one may be misspelt.
+	Unmatched []int `json:"unmatched_lines,omitempty"`
 }
 
 // applyErasures erases the listed records in the private node, so that they never reach the cluster (U2).
@@ -173,17 +175,24 @@ func (j *job) applyErasures(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	records, err := j.node.erase(ctx, selections)
+	done, err := j.node.erase(ctx, selections)
 	if err != nil {
 		return fmt.Errorf("apply the erasures: %w", cli.Explain(err))
 	}
-	j.dir.state.Erased = &tally{uint64(len(j.Erasures.lines)), records}
+	done.Lines = uint64(len(j.Erasures.lines))
+	j.dir.state.Erased = &done
 	return j.dir.save()
 }
 
+// selection is one erasure in the private node.
+type selection struct {
+	erase.Selection
+	line int // that has its key
+}
+
 // selections returns what to erase in the private node. It leaves out offsets and partitions that are newer than the source.
-func (j *job) selections(imported *description) (all []erase.Selection, _ error) {
-	var byKey []erase.Selection
+func (j *job) selections(imported *description) (all []selection, _ error) {
+	var byKey []selection
 	offsets := map[string][]erase.Range{}
 	for _, e := range j.Erasures.lines {
 		name := j.rename(e.topic)
@@ -191,7 +200,7 @@ func (j *job) selections(imported *description) (all []erase.Selection, _ error)
 		case imported.row(name) == nil:
 			continue
 		case e.offsets == nil:
-			byKey = append(byKey, erase.Selection{Topic: name, Key: e.key})
+			byKey = append(byKey, selection{erase.Selection{Topic: name, Key: e.key}, e.line})
 			continue
 		case e.partition == nil && imported.row(j.name()).GetPartitions() > 1:
 			return nil, fmt.Errorf(`-erasures: line %d: topic %q has several partitions, so "offsets" need a "partition"`, e.line, j.Topic)
@@ -210,35 +219,38 @@ func (j *job) selections(imported *description) (all []erase.Selection, _ error)
 	}
 	for _, row := range slices.SortedFunc(maps.Keys(offsets), byDepth) {
 		if set := erase.Join(offsets[row]); len(set) > 0 {
-			all = append(all, erase.Selection{Topic: row, Offsets: set})
+			all = append(all, selection{Selection: erase.Selection{Topic: row, Offsets: set}})
 		}
 	}
 	// A record that is erased by its offset may lose its key, and its copies could then no longer be found by that.
 	return append(byKey, all...), nil
 }
 
-// erase returns how many records it has erased.
-func (n *privateNode) erase(ctx context.Context, selections []erase.Selection) (records uint64, _ error) {
+func (n *privateNode) erase(ctx context.Context, selections []selection) (done tally, _ error) {
 	calls := &erase.Cluster{Conn: n.calls.leader.Conn(), Timeout: nodeTimeout}
 	var purge uint64
 	for _, s := range selections {
-		plan, err := calls.Find(ctx, s)
+		plan, err := calls.Find(ctx, s.Selection)
 		if err != nil {
-			return 0, err
+			return done, err
 		}
 		resp, err := plan.Run(ctx)
 		if err := cmp.Or(err, plan.Check()); err != nil {
-			return 0, err
+			return done, err
 		}
 		purge = resp.GetErasureId()
+		before := done.Records
 		for _, found := range plan.Found() {
-			records += found.Offsets.Count()
+			done.Records += found.Offsets.Count()
+		}
+		if s.Key != nil && done.Records == before {
+			done.Unmatched = append(done.Unmatched, s.line)
 		}
 	}
 	if purge == 0 {
-		return 0, nil
+		return done, nil
 	}
 	// In a topic with keys, the placeholders keep their keys until the purge has compacted them away.
 	_, err := calls.Wait(ctx, purge)
-	return records, err
+	return done, err
 }

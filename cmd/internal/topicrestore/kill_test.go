@@ -39,7 +39,7 @@ type victim struct {
 // victimErasures has an offset that is newer than the backup.
 const victimErasures = `{"partition":0,"offsets":"1,9999"}`
 
-func runVictim(order string) {
+func runVictim(order string) error {
 	var v victim
 	o := Options{Topic: "orders", Replace: true, Approve: func(*Plan) error { return nil }}
 	err := json.Unmarshal([]byte(order), &v)
@@ -68,11 +68,7 @@ func runVictim(order string) {
 	if err == nil {
 		_, err = Run(context.Background(), cli.Env{}, &cli.Connect{Address: v.Address, Certs: v.Certs, Timeout: timeout}, o)
 	}
-	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		os.Exit(1)
-	}
-	os.Exit(0)
+	return err
 }
 
 // run reports whether the victim was killed. Otherwise it must have succeeded.

@@ -91,8 +91,9 @@ func TestNoListedErasureIsUndone(t *testing.T) {
 
 	// The target is a new cluster, so none of its files has had the values.
 	target := startSite(t, 1, nil)
-	result := target.mustRestore(file, Options{Erasures: erasures(t, `{"key":"ann"}`+"\n"+`{"offsets":1}`)})
-	require.Equal(t, &tally{Lines: 2, Records: 5}, result.Erased, "with two dead letters")
+	result := target.mustRestore(file, Options{Erasures: erasures(t, `{"key":"ann"}`+"\n"+`{"offsets":1}`+"\n"+`{"key":"Cy"}`)})
+	require.Equal(t, &tally{Lines: 3, Records: 5, Unmatched: []int{3}}, result.Erased, "with two dead letters")
+	require.Contains(t, result.Plan.String(), "No record was found for 1 key of the list, first in line 3")
 	var stored []byte
 	err = filepath.WalkDir(target.Nodes()[0].Config().DataDir, func(path string, d os.DirEntry, err error) error {
 		if err == nil && !d.IsDir() {

@@ -33,7 +33,10 @@ const timeout = 2 * time.Minute
 
 func TestMain(m *testing.M) {
 	if order := os.Getenv(victimVariable); order != "" {
-		runVictim(order)
+		if err := runVictim(order); err != nil {
+			panic(err)
+		}
+		return
 	}
 	testutil.VerifyClusterMain(m)
 }

@@ -102,7 +102,7 @@ func pipe(write func(io.Writer) error, read func(io.Reader) error) error {
 		written <- err
 	}()
 	readErr := read(r)
-	r.Close()
+	_ = r.Close() // it never fails, and ends a writer that still runs
 	if err := <-written; err != nil && !errors.Is(err, io.ErrClosedPipe) {
 		return err
 	}
@@ -123,7 +123,7 @@ func (j *job) importVersion1(ctx context.Context, x *export.Reader) (origin, err
 	if err != nil {
 		return origin{}, err
 	}
-	defer os.Remove(f.Name())
+	defer func() { _ = os.Remove(f.Name()) }() // at the latest, it goes with the private node
 	defer f.Close()
 	if err := copyExport(ctx, f, x, x.Header, func(name string) string { return name }); err != nil {
 		return origin{}, err

@@ -57,6 +57,9 @@ func (p *Plan) warnings() (all []string) {
 			add("Retention may delete %s of %s at once, by the age of %s.%s", count(t.Expired, "offset"), t.Name, cli.AgeText(t.AgeSeconds), remedy)
 		}
 	}
+	if e := p.Erased; e != nil && e.Unmatched != nil {
+		add("No record was found for %s of the list, first in line %d. Check the spelling.", count(uint64(len(e.Unmatched)), "key"), e.Unmatched[0])
+	}
 	if p.SharedBytes > 0 {
 		add("The records count towards the cluster's retain.size of %s, which may then cut other topics too.", syntax.Size(uint64(p.SharedBytes)))
 	}

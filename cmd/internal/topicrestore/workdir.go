@@ -22,6 +22,9 @@ const (
 	replacedFile = "replaced.logd" // the backup of what the restore has deleted. Only the operator removes it
 )
 
+// maxStateBytes leaves space for the names of all consumers in a plan.
+const maxStateBytes = 256 << 20
+
 // request is the arguments that decide what a restore imports.
 type request struct {
 	Topic     string `json:"topic"`
@@ -119,7 +122,7 @@ func (d *workDir) removePartials() error {
 }
 
 func (d *workDir) load() error {
-	content, err := os.ReadFile(d.file(stateFile))
+	content, err := files.Read(d.file(stateFile), maxStateBytes)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
