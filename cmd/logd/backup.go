@@ -63,6 +63,9 @@ backup -topic orders -from 1000 -to 2000 | zstd >part.zst`,
 				if err != nil {
 					return err
 				}
+				for _, name := range result.BeingRestored {
+					cli.Warn(env, fmt.Sprintf("the backup lacks topic %s, whose restore is unfinished; take another afterwards", name))
+				}
 				_, err = fmt.Fprintf(env.Stderr, "==> Backed up %s of cluster %s in %d batches.\n%s",
 					contentsText(result.Contents), result.Cluster, result.Batches, savedConsumersLine(len(result.Consumers)))
 				return err

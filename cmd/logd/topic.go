@@ -320,6 +320,7 @@ type (
 		Indexing  bool      `json:"indexing,omitempty"`
 		Undecided uint64    `json:"undecided,omitempty"`
 		Protected bool      `json:"protected,omitempty"`
+		Restoring bool      `json:"restoring,omitempty"`
 		Cursors   uint32    `json:"cursors,omitempty"`
 		Queues    uint32    `json:"queues,omitempty"`
 		topicconfig.Properties
@@ -337,7 +338,7 @@ type (
 func newTopicJSON(t *logv1.Topic) *topicJSON {
 	s := &topicJSON{
 		Name: t.GetName(), ID: t.GetId(), Lowest: t.GetLowest(), Next: t.GetNext(), Pinned: t.GetPinnedJobs(), Indexing: t.GetIndexing(),
-		Undecided: t.GetUndecided(), Protected: t.GetProtected(),
+		Undecided: t.GetUndecided(), Protected: t.GetProtected(), Restoring: t.GetRestoring(),
 		Bytes: t.GetBytes(), Stored: cmp.Or(t.GetStoredBytes(), t.GetBytes()), Held: t.GetHeldBytes(), Properties: topicconfig.New(apiconf.FromTopic(t)),
 		Cursors: t.GetCursors(), Queues: t.GetQueues(),
 	}
@@ -375,6 +376,9 @@ func writeTopics(w io.Writer, format cli.Format, topics []*logv1.Topic) error {
 		if s.Indexing {
 			retain += ",indexing"
 		}
+		if s.Restoring {
+			retain += ",restoring"
+		}
 		row := []any{s.Name, s.Lowest, s.Next, s.size(), syntax.CompactSize(s.Held), retain, s.lastWrite()}
 		if hasPartitions {
 			row = append(row, max(s.Partitions, 1))
@@ -397,6 +401,9 @@ func writeTopic(w io.Writer, format cli.Format, title string, t *logv1.Topic, pa
 	}
 	if s.Protected {
 		settings = append(settings, cli.Fact{Name: "Protected", Value: "by topics.protect"})
+	}
+	if s.Restoring {
+		settings = append(settings, cli.Fact{Name: "Restore", Value: "unfinished, so clients wait; if 'logd topic restore' no longer runs, repeat it"})
 	}
 	if s.Undecided > 0 {
 		settings = append(settings, cli.Fact{Name: "Waiting", Value: fmt.Sprintf("%d offsets, behind an open transaction; see 'logd transaction list'", s.Undecided)})

@@ -132,7 +132,8 @@ func (p *Plan) Run(ctx context.Context) (*logv1.EraseResponse, error) {
 			return nil, err
 		}
 	}
-	return p.cluster.Purge(ctx) // the log also holds the copies that it has refused meanwhile
+	// This purges even if nothing was found: the log also holds the copies that it has refused meanwhile.
+	return call(ctx, p.cluster, p.cluster.topics().Erase, &logv1.EraseRequest{SearchedTopic: p.selection.Topic})
 }
 
 // Check returns an error unless Run has done all that the selection asks for.

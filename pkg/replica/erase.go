@@ -33,7 +33,10 @@ func (r *Replica) Erase(ctx context.Context, topic string, erase manifest.Erase)
 	if err != nil {
 		return 0, err
 	}
-	if len(erase.Ranges) > 0 && r.topics.Format() >= entry.Format5 {
+	switch {
+	case r.topics.Format() < entry.Format5:
+		erase.Searched = ""
+	case len(erase.Ranges) > 0 || erase.Searched != "":
 		erase.Time = r.stamp()
 	}
 	v := machine.TooManyJobs

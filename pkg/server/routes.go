@@ -51,7 +51,7 @@ func routes(cfg *Config, streams *call.Supervisor, tracker *progress.Tracker, er
 	backups := &backup.Service{View: rep.View, Catalog: catalog, Progress: tracker, Streams: streams}
 	mirrors := &mirror.Service{
 		Replica: rep, Log: cfg.Log, Catalog: catalog, Progress: tracker, Streams: streams, Address: cfg.address, Clock: now, Logger: cfg.Logger,
-		DeclaredTopic: cfg.DeclaredTopic,
+		DeclaredTopic: cfg.DeclaredTopic, Protected: cfg.ProtectedTopics,
 	}
 	fetching := &kafkaread.Service{Replica: rep, Catalog: catalog, Progress: tracker, Streams: streams, Errors: errs}
 	kafkaTopics := &topics.Kafka{Service: managing, Changes: rep, Errors: errs}

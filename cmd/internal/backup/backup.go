@@ -40,6 +40,8 @@ type Result struct {
 	Cluster string
 	Batches uint64
 	Contents
+	// BeingRestored has the topics that the backup lacks, because logd topic restore has not finished them.
+	BeingRestored []string
 }
 
 // Write reads the acknowledged records from a node or through a proxy, and writes a backup to w. It resumes after transient errors.
@@ -53,7 +55,7 @@ func Write(ctx context.Context, node *client.Client, w io.Writer, o Options) (Re
 		return Result{}, err
 	}
 	err := b.out.End()
-	return Result{b.plan.GetClusterId(), b.out.Batches(), NewContents(b.topics, b.header.Consumers, b.out.Records())}, err
+	return Result{b.plan.GetClusterId(), b.out.Batches(), NewContents(b.topics, b.header.Consumers, b.out.Records()), b.plan.GetBeingRestored()}, err
 }
 
 // job is one run of Write.

@@ -17,6 +17,8 @@ import (
 type AbortResult struct {
 	Topic     string `json:"topic"`
 	IsAborted bool   `json:"aborted"` // false: the topic had no unfinished restore
+	// IsMissing says that the cluster has no such topic after the abort.
+	IsMissing bool `json:"topic_missing,omitempty"`
 	// Replaced is as in Result.
 	Replaced string `json:"replaced_backup,omitempty"`
 }
@@ -42,6 +44,11 @@ func Abort(ctx context.Context, connect *cli.Connect, topic, dir string) (*Abort
 			result.IsAborted = true
 		}
 	}
+	after, err := c.describe(ctx, topic)
+	if err != nil {
+		return result, err
+	}
+	result.IsMissing = after.row(topic) == nil
 	if dir == "" {
 		return result, nil
 	}

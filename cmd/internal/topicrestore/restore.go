@@ -53,7 +53,7 @@ const (
 	Erasing   Step = "applying the erasures"
 	Fencing   Step = "fencing the topic's clients"
 	Awaiting  Step = "waiting for the topic's open transactions; logd transaction abort ends one"
-	Saving    Step = "backing up the present topic"
+	Saving    Step = "backing up the present topic as " + replacedFile + " in the work directory"
 	Deleting  Step = "deleting the present topic"
 	Copying   Step = "copying the topic into the cluster"
 	Promoting Step = "opening the topic to its clients"

@@ -160,6 +160,7 @@ func TestAbortsAndRivals(t *testing.T) {
 	aborted, err := Abort(s.ctx, s.connect(), "orders", dir)
 	require.NoError(t, err)
 	require.NoDirExists(t, filepath.Join(dir, nodeDir))
+	require.Contains(t, aborted.String(), "Its records are now only in "+aborted.Replaced)
 	s.requireRefused(file, Options{WorkDir: dir}, "has the backup of a topic that an earlier restore has replaced")
 	s.mustRestore(aborted.Replaced, Options{})
 	require.Equal(t, present, s.contents("orders"))

@@ -104,8 +104,16 @@ func (r *AbortResult) String() string {
 	if r.IsAborted {
 		text = fmt.Sprintf("==> Aborted the restore of topic %s, and deleted what it had copied\n", r.Topic)
 	}
-	if r.Replaced != "" {
-		text += fmt.Sprintf("    The backup %s has the topic as it was before. If that is gone, logd topic restore -i brings it back.\n", r.Replaced)
+	const remedy = "    To bring it back: logd topic restore -i %s -work-dir <new directory> -no-erasures %s\n"
+	switch {
+	case r.IsMissing && r.Replaced != "":
+		text += fmt.Sprintf("    -replace had deleted the topic already. Its records are now only in %s, so keep that file.\n", r.Replaced)
+		text += fmt.Sprintf(remedy, r.Replaced, cli.NameArg(r.Topic))
+	case r.IsMissing && r.IsAborted:
+		text += fmt.Sprintf("    The topic does not exist now. If -replace had deleted it, its records are only in the work directory's %s, so keep that file.\n", replacedFile)
+		text += fmt.Sprintf(remedy, "<that file>", cli.NameArg(r.Topic))
+	case r.Replaced != "":
+		text += fmt.Sprintf("    The backup %s has the topic and its dead letters as they were before.\n", r.Replaced)
 	}
 	return text
 }

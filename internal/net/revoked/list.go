@@ -84,7 +84,7 @@ func (l *List) add(line string) error {
 	case len(words) == 2 && words[0] == "principal":
 		err = l.addPattern(words[1])
 	default:
-		err = errors.New(`write "key <hash>" or "principal <name>", one on each line; begin a comment with #`)
+		err = errors.New(`write "key <hash>" or "principal <name>", one on each line; begin a comment with #, and write * for a space in a name`)
 	}
 	l.lines[strings.Join(words, " ")] = true
 	return err

@@ -44,6 +44,7 @@ type topicJSON struct {
 	Compression    string    `json:"compression,omitempty"`
 	Undecided      uint64    `json:"undecided,omitempty"`
 	Protected      bool      `json:"protected,omitempty"`
+	Restoring      bool      `json:"restoring,omitempty"`
 }
 
 func topicToJSON(t *logv1.Topic) topicJSON {
@@ -64,7 +65,7 @@ func topicToJSON(t *logv1.Topic) topicJSON {
 		offsets, t.GetBytes(), t.GetStoredBytes(), t.GetHeldBytes(), timeOf(t.GetLastWrite()),
 		t.GetRetainSeconds(), t.GetRetainBytes(), t.GetKeepUnfinished(), t.GetPinnedJobs(), keys, t.GetTombstoneSeconds(), t.GetIndexing(),
 		t.GetCursors(), t.GetQueues(), t.GetAppendOnly(), appendOnlyFrom, t.GetPartitions(), t.GetCompactionLagSeconds(), compression,
-		t.GetUndecided(), t.GetProtected(),
+		t.GetUndecided(), t.GetProtected(), t.GetRestoring(),
 	}
 }
 

@@ -212,7 +212,7 @@ func (c Control) Extension() (_ Extension, topic string) {
 	switch {
 	case c.CutChecks() != nil:
 		return CheckedCutExtension, ""
-	case c.Erase != nil && c.Erase.Time != 0:
+	case c.Erase != nil && (c.Erase.Time != 0 || c.Erase.Searched != ""):
 		return erasureTimeExtension, ""
 	case c.Topic != nil:
 		return c.Topic.Extension(), c.Topic.Name

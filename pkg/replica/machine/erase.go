@@ -32,6 +32,10 @@ func (m *Machine) erase(e *manifest.Erase, result *Result) Verdict {
 		s.byID.Edit(t.ID).Keys.Due = t.Next
 	}
 	s.Changes++
+	if record.CheckTopic(e.Searched) == nil {
+		// A trim may have taken the records first. A restore would bring them back all the same.
+		s.erased.note(e.Searched, e.Time)
+	}
 	if e.Ranges == nil {
 		return Accepted
 	}

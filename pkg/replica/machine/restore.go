@@ -22,6 +22,12 @@ func IsRestoring(links []Link, name string) bool {
 	return false
 }
 
+// IsPartlyRestored reports whether t is what an unfinished restore has copied so far. links must be of the same moment as t.
+// A backup leaves such a topic out, since it would later pass for the whole.
+func (t *Topic) IsPartlyRestored(links []Link) bool {
+	return t.IsCopy() && links[t.Origin.Link].IsRestore
+}
+
 // changeRestore is changeLink for the link of a restore. Such a link begins once, and ends once.
 func (m *Machine) changeRestore(old Link, link int, c *entry.MirrorChange, result *Result) Verdict {
 	s := m.topics

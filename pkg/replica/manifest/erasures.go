@@ -29,7 +29,9 @@ type Erase struct {
 	Topic     uint64
 	Ranges    []Range
 	KeepsKeys bool  // the state machine sets it; no entry has it
-	Time      int64 // of the leader, in unix ns; from format 5 on, and only with ranges
+	Time      int64 // of the leader, in unix ns; from format 5 on, and only with ranges or Searched
+	// Searched names a topic in which an erasure has looked for records, perhaps in vain. The entry then has neither Topic nor Ranges.
+	Searched string
 }
 
 // Fields is the stored form of an Erase.
@@ -37,6 +39,7 @@ func (e *Erase) Fields(c *row.Codec) {
 	row.Int(c, 1, &e.Topic)
 	row.List(c, 2, &e.Ranges, MaxRanges, (*Range).fields)
 	row.Int(c, 3, &e.Time)
+	c.String(4, &e.Searched)
 }
 
 // Erasure is a range of records that read as placeholders, though files may still hold them.

@@ -90,7 +90,8 @@ func (x *exporter) plan(scope export.Scope, from, to record.Offset) error {
 		return corruption
 	}
 	m := x.records.m
-	x.topics = slices.DeleteFunc(x.node.topicsOf(m), func(t Topic) bool { return !x.selection.has(t.Name) })
+	links := m.Links()
+	x.topics = slices.DeleteFunc(x.node.topicsOf(m), func(t Topic) bool { return !x.selection.has(t.Name) || t.IsPartlyRestored(links) })
 	if len(x.topics) == 0 {
 		return errors.Join(fmt.Errorf("this node knows no topic %q", scope), corruption)
 	}

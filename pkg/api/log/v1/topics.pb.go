@@ -792,7 +792,9 @@ type Topic struct {
 	// How many offsets before next wait for an open Kafka transaction. Transactions.List shows which.
 	Undecided uint64 `protobuf:"varint,25,opt,name=undecided,proto3" json:"undecided,omitempty"`
 	// The leader's `topics.protect` names the topic, so it refuses to delete it, to trim it, and to make it keep less.
-	Protected     bool `protobuf:"varint,26,opt,name=protected,proto3" json:"protected,omitempty"`
+	Protected bool `protobuf:"varint,26,opt,name=protected,proto3" json:"protected,omitempty"`
+	// logd topic restore has not finished the topic, so its clients wait, and its figures may be those of a part.
+	Restoring     bool `protobuf:"varint,27,opt,name=restoring,proto3" json:"restoring,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1005,6 +1007,13 @@ func (x *Topic) GetUndecided() uint64 {
 func (x *Topic) GetProtected() bool {
 	if x != nil {
 		return x.Protected
+	}
+	return false
+}
+
+func (x *Topic) GetRestoring() bool {
+	if x != nil {
+		return x.Restoring
 	}
 	return false
 }
@@ -1758,7 +1767,10 @@ type EraseRequest struct {
 	TopicId uint64 `protobuf:"varint,3,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
 	// In place of ranges: append a tombstone for this key, as Keys.Delete does. This needs no
 	// permission to produce. It starts no erasure.
-	DeleteKey     []byte `protobuf:"bytes,4,opt,name=delete_key,json=deleteKey,proto3" json:"delete_key,omitempty"`
+	DeleteKey []byte `protobuf:"bytes,4,opt,name=delete_key,json=deleteKey,proto3" json:"delete_key,omitempty"`
+	// Only in a call that names no topic: it ends an erasure in this one, which may have found no record. The cluster notes
+	// the time, since an older backup may still have such records.
+	SearchedTopic string `protobuf:"bytes,5,opt,name=searched_topic,json=searchedTopic,proto3" json:"searched_topic,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1819,6 +1831,13 @@ func (x *EraseRequest) GetDeleteKey() []byte {
 		return x.DeleteKey
 	}
 	return nil
+}
+
+func (x *EraseRequest) GetSearchedTopic() string {
+	if x != nil {
+		return x.SearchedTopic
+	}
+	return ""
 }
 
 // OffsetRange is one or more consecutive offsets.
@@ -2261,7 +2280,7 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"\x06stable\x18\x06 \x01(\x04H\x01R\x06stable\x88\x01\x01B\n" +
 	"\n" +
 	"\b_at_timeB\t\n" +
-	"\a_stable\"\xfe\x06\n" +
+	"\a_stable\"\x9c\a\n" +
 	"\x05Topic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x16\n" +
@@ -2295,7 +2314,8 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"\x17tombstones_await_record\x18\x17 \x01(\bR\x15tombstonesAwaitRecord\x125\n" +
 	"\vcompression\x18\x18 \x01(\x0e2\x13.log.v1.CompressionR\vcompression\x12\x1c\n" +
 	"\tundecided\x18\x19 \x01(\x04R\tundecided\x12\x1c\n" +
-	"\tprotected\x18\x1a \x01(\bR\tprotected\"\xb4\x01\n" +
+	"\tprotected\x18\x1a \x01(\bR\tprotected\x12\x1c\n" +
+	"\trestoring\x18\x1b \x01(\bR\trestoring\"\xb4\x01\n" +
 	"\fTopicPreview\x12%\n" +
 	"\x0eretain_seconds\x18\x01 \x01(\x04R\rretainSeconds\x12\x18\n" +
 	"\arecords\x18\x02 \x01(\x04R\arecords\x12%\n" +
@@ -2382,13 +2402,14 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\"C\n" +
 	"\x13DeleteTopicResponse\x12,\n" +
 	"\n" +
-	"holds_most\x18\x01 \x01(\v2\r.log.v1.TopicR\tholdsMost\"\x8b\x01\n" +
+	"holds_most\x18\x01 \x01(\v2\r.log.v1.TopicR\tholdsMost\"\xb2\x01\n" +
 	"\fEraseRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12+\n" +
 	"\x06ranges\x18\x02 \x03(\v2\x13.log.v1.OffsetRangeR\x06ranges\x12\x19\n" +
 	"\btopic_id\x18\x03 \x01(\x04R\atopicId\x12\x1d\n" +
 	"\n" +
-	"delete_key\x18\x04 \x01(\fR\tdeleteKey\"7\n" +
+	"delete_key\x18\x04 \x01(\fR\tdeleteKey\x12%\n" +
+	"\x0esearched_topic\x18\x05 \x01(\tR\rsearchedTopic\"7\n" +
 	"\vOffsetRange\x12\x14\n" +
 	"\x05first\x18\x01 \x01(\x04R\x05first\x12\x12\n" +
 	"\x04next\x18\x02 \x01(\x04R\x04next\"\xa2\x01\n" +

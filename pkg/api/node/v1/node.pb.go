@@ -1791,7 +1791,9 @@ type BackupPlan struct {
 	// In the plan for one topic with a queue: the topic for its dead letters, without records.
 	DeadLetters *BackupTopic `protobuf:"bytes,6,opt,name=dead_letters,json=deadLetters,proto3" json:"dead_letters,omitempty"`
 	// Names the files that the planning node keeps until it has sent the records. 0: it keeps none.
-	Hold          uint64 `protobuf:"fixed64,7,opt,name=hold,proto3" json:"hold,omitempty"`
+	Hold uint64 `protobuf:"fixed64,7,opt,name=hold,proto3" json:"hold,omitempty"`
+	// The topics that the plan lacks, because logd topic restore has not finished them.
+	BeingRestored []string `protobuf:"bytes,8,rep,name=being_restored,json=beingRestored,proto3" json:"being_restored,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1873,6 +1875,13 @@ func (x *BackupPlan) GetHold() uint64 {
 		return x.Hold
 	}
 	return 0
+}
+
+func (x *BackupPlan) GetBeingRestored() []string {
+	if x != nil {
+		return x.BeingRestored
+	}
+	return nil
 }
 
 type BackupTopic struct {
@@ -5384,7 +5393,7 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\await_ms\x18\x02 \x01(\rR\x06waitMs\x12\x1d\n" +
 	"\n" +
 	"page_bytes\x18\x03 \x01(\rR\tpageBytes\x12%\n" +
-	"\x0eexport_version\x18\x04 \x01(\rR\rexportVersion\"\xec\x01\n" +
+	"\x0eexport_version\x18\x04 \x01(\rR\rexportVersion\"\x93\x02\n" +
 	"\n" +
 	"BackupPlan\x12\x1d\n" +
 	"\n" +
@@ -5394,7 +5403,8 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\x06topics\x18\x04 \x03(\v2\x14.node.v1.BackupTopicR\x06topics\x12\x1c\n" +
 	"\tconsumers\x18\x05 \x03(\fR\tconsumers\x127\n" +
 	"\fdead_letters\x18\x06 \x01(\v2\x14.node.v1.BackupTopicR\vdeadLetters\x12\x12\n" +
-	"\x04hold\x18\a \x01(\x06R\x04hold\"\xca\x06\n" +
+	"\x04hold\x18\a \x01(\x06R\x04hold\x12%\n" +
+	"\x0ebeing_restored\x18\b \x03(\tR\rbeingRestored\"\xca\x06\n" +
 	"\vBackupTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x14\n" +

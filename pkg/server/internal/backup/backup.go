@@ -92,6 +92,7 @@ func (s *Service) plan(ctx context.Context, req *nodev1.PlanBackupRequest, w *pl
 	head.ClusterId = s.Progress.ClusterID()
 	head.Begin = uint64(min(max(snap.begin, files.Lowest), snap.end))
 	head.End = uint64(snap.end)
+	head.BeingRestored = snap.beingRestored
 	if held != nil {
 		head.Hold = held.id
 	}
@@ -112,25 +113,33 @@ type snapshot struct {
 	rows       []*nodev1.BackupTopic // the requested topics
 	names      map[uint64]string     // those with records, by id
 	begin, end record.Position
+
+	beingRestored []string
 }
 
 // snapshot looks up all offsets before the plan waits for its receiver, since retention moves them.
 func (s *Service) snapshot(ctx context.Context, req *nodev1.PlanBackupRequest, cleans map[uint64]record.Offset) (snap snapshot, err error) {
-	snap.topics, snap.consumers, err = s.Catalog.Snapshot(ctx)
+	moment, err := s.Catalog.Moment(ctx)
 	if err != nil {
 		return snap, err
 	}
+	snap.topics, snap.consumers = withoutPartlyRestored(moment)
 	selected := snap.topics
 	if scope := export.Scope(req.GetTopic()); scope != "" {
 		selected = slices.DeleteFunc(slices.Clone(selected), func(t catalog.Topic) bool { return !scope.Has(t.Name) })
 	}
-	if len(selected) == 0 {
+	by := call.CallerOf(ctx)
+	switch {
+	case len(selected) == 0 && machine.IsRestoring(moment.Links, req.GetTopic()):
+		return snap, &catalog.TopicRestoreError{Topic: record.BaseTopic(req.GetTopic())}
+	case len(selected) == 0:
 		return snap, apierr.TopicNotFound{Topic: req.GetTopic()}
+	case req.GetTopic() == "":
+		snap.beingRestored = slices.DeleteFunc(missingRestores(moment.Links, snap.topics), func(name string) bool { return !by.CanSee(name) })
 	}
 	snap.begin = selected[0].Position
 	snap.end = selected[0].Position
 	snap.names = map[uint64]string{}
-	by := call.CallerOf(ctx)
 	s.Catalog.LearnFloors(ctx, pack.MaxWait, selected...)
 	for _, t := range selected {
 		// Refuse instead of skipping the topic, or the backup would look complete without it.

@@ -4,12 +4,14 @@ package mirror
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/logd-io/logd/internal/rpc/apiconf"
 	"github.com/logd-io/logd/internal/rpc/recorderr"
+	"github.com/logd-io/logd/internal/rpc/topiclist"
 	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/record"
@@ -45,6 +47,8 @@ type Service struct {
 	Logger   hclog.Logger
 	// DeclaredTopic returns the topic block of a name, if the configuration has one. It may be nil.
 	DeclaredTopic func(name string) (record.TopicConfig, bool)
+	// Protected returns this node's topics.protect.
+	Protected func() entry.Patterns
 }
 
 // StartTopic sets the next offset of an empty or missing topic.
@@ -108,6 +112,10 @@ func (s *Service) ChangeLink(ctx context.Context, req *nodev1.MirrorChangeReques
 	c, err := s.decode(req, entry.Follow, entry.Unseal)
 	if err != nil {
 		return nil, err
+	}
+	// The command checks this too, but the setting may have come since.
+	if c.Op == entry.Clear && slices.ContainsFunc(c.Patterns, s.Protected().Match) {
+		return nil, topiclist.ProtectedError(c.Patterns[0], "replacing it")
 	}
 	resp, err := s.change(ctx, c)
 	if err == nil && resp.GetRefusal() == "" {

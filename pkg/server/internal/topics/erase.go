@@ -48,6 +48,12 @@ func (s *Service) Erase(ctx context.Context, req *logv1.EraseRequest) (_ *logv1.
 		}
 	}
 	erase := manifest.Erase{Topic: req.GetTopicId()}
+	if searched := req.GetSearchedTopic(); searched != "" && name == "" {
+		if _, err := by.Permit(searched); err != nil {
+			return nil, err
+		}
+		erase.Searched = searched
+	}
 	var audited []string
 	for i, r := range req.GetRanges() {
 		erase.Ranges = append(erase.Ranges, manifest.Range{From: record.Offset(r.GetFirst()), To: record.Offset(r.GetNext())})

@@ -25,12 +25,8 @@ func (s *Service) checkRemoval(ctx context.Context, name, action string) error {
 	if !s.isProtected(name) {
 		return nil
 	}
-	rows, err := s.currentRows(ctx, name)
-	if err != nil {
+	if _, err := s.currentRows(ctx, name); err != nil {
 		return err
-	}
-	if rows[0].IsCopy() && s.Catalog.CheckRestore(rows[0].Name) != nil {
-		return nil // an unfinished restore can be aborted, and its source still has the records
 	}
 	return topiclist.ProtectedError(name, action)
 }

@@ -236,5 +236,6 @@ func (s *Service) describeTopic(t catalog.Topic) (*logv1.Topic, error) {
 		Bytes: e.Bytes, StoredBytes: e.Stored, HeldBytes: e.Held, LastWrite: t.LastWrite,
 		PinnedJobs: s.Catalog.PinnedJobs(t), Indexing: s.Catalog.IsIndexing(&t), Cursors: uint32(cursors), Queues: uint32(queues),
 		AppendOnlyFrom: uint64(t.AppendOnlyFrom), TombstonesAwaitRecord: awaitsRecord, Protected: s.isProtected(t.Name),
+		Restoring: s.Catalog.CheckRestore(t.Name) != nil,
 	}), nil
 }
