@@ -75,6 +75,7 @@ func (p *Plan) warnings() (all []string) {
 	}
 	return append(all,
 		"New records will reuse the offsets after that time. Reset any offsets that are stored outside logd.",
+		"First stop all Kafka consumers of the topic, also those without a group. One that keeps running skips new records without an error.",
 		"Consumers repeat their work since then, and its outputs stay in other topics: exactly-once does not span a restore.",
 		"A mirror to a standby stops this topic as recreated, until you delete the standby's copy.")
 }
