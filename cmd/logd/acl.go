@@ -13,7 +13,7 @@ import (
 func aclCheckCommand() cli.Command {
 	return cli.Command{
 		Name:     "acl check",
-		Synopsis: "Ask whether a policy allows a call, without a cluster",
+		Synopsis: "Ask a policy about a call, without a cluster",
 		Args:     "<principal> <action> <topic>",
 		Long: `Decides as a node with these files would. -config takes the files of 'logd agent' or
 'logd serve', and only their acl block has to be valid. As for a node, flags take precedence

@@ -29,7 +29,7 @@ point in a bucket; 'logd bucket points' lists those.
 The command first imports the topic into -work-dir, which needs space for its records. It applies
 the erasures there, shows what returns, and asks. Without a terminal and -yes, it stops there.
 Stop the topic's Kafka consumers first, also those without a group: they would skip new records.
-Until it has finished, other clients get errors that they retry. If it is interrupted,
+Until it has finished, other clients get errors that they may retry. If it is interrupted,
 repeat it: it resumes. -abort deletes what it has copied, and lets the clients in again. If
 -replace has already deleted the topic, restore replaced.logd from -work-dir to get that back.
 

@@ -89,6 +89,8 @@ func explainConnection(message string) string {
 	switch {
 	case has("tls: certificate required"):
 		return "the server needs a client certificate, and accepts no token for gRPC: give -ca-cert, -cert and -key (LOGD_CACERT, LOGD_CERT, LOGD_KEY)"
+	case has("remote error: tls: bad certificate"):
+		return strings.Replace(message, preface, "", 1) + " (the server refuses this certificate, perhaps as revoked or for its role; the server's log has the reason)"
 	case inHandshake && isClosed:
 		return "the connection was closed before TLS began. If you use kubectl port-forward or ssh -L, start that again. Otherwise " + noTLS
 	case inHandshake && has("does not look like a TLS handshake"):

@@ -3,6 +3,7 @@ package e2e_test
 import (
 	"errors"
 	"fmt"
+	"path/filepath"
 	"strings"
 
 	"github.com/stretchr/testify/require"
@@ -17,8 +18,8 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 )
 
-// This file has the parts of a sample that need format 5: transactions, compressed topics, large records, append times, and
-// further settings of queues.
+// This file has the parts of a sample that need format 5: transactions, compressed topics, large records, append times,
+// restored topics, and further settings of queues.
 
 // openSuffix ends the name of a topic that has an open transaction.
 const openSuffix = ".open"
@@ -37,6 +38,7 @@ func (s *sampleWriter) writeFormat5(prefix string) {
 	s.writeOpenTransaction(prefix + "transaction" + openSuffix)
 	s.writeCompressed(prefix + "compressed")
 	s.writeLargeAndStamped(prefix + "large")
+	s.writeRestored(prefix+"ended", prefix+"restored")
 
 	name := prefix + "burst"
 	topic := s.create(name, client.TopicSettings{Keys: new(client.KeysHistory)})
@@ -93,6 +95,16 @@ func (s *sampleWriter) writeLargeAndStamped(name string) {
 	k.requireSuccess(created.Topics[0].ErrorCode)
 	k.requireSuccess(k.produce(name, 0, kafkabatch.Of(strings.Repeat("large", 220_000))).ErrorCode)
 	s.Kafka = append(s.Kafka, sampleKafkaTopic{Name: name, Settings: k.ownSettings(name)})
+}
+
+// writeRestored restores a topic under another name, which leaves a link and the topic's origin in the state.
+func (s *sampleWriter) writeRestored(source, name string) {
+	dir := s.w.t.TempDir()
+	backup := filepath.Join(dir, sampleBackup)
+	s.w.logd("backup", "-address", s.w.proxy.Addr, "-topic", source, "-o", backup)
+	admin := s.w.Cert("admin")
+	s.w.logd("topic", "restore", "-address", s.w.Nodes[0].Addr, "-ca-cert", admin.CA, "-cert", admin.Cert, "-key", admin.Key,
+		"-i", backup, "-work-dir", filepath.Join(dir, "work"), "-no-erasures", "-as", name, "-yes", source)
 }
 
 // valuesOf returns the values of a partition's records below an offset.

@@ -1,6 +1,7 @@
 package topicrestore
 
 import (
+	"crypto/rand"
 	"io"
 	"math"
 	"testing"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/logd-io/logd/cmd/internal/backup"
 	"github.com/logd-io/logd/config"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 
 func TestABackupLeavesOutATopicUntilItsRestoreEnds(t *testing.T) {
@@ -69,4 +71,25 @@ func TestTheLeaderSparesATopicThatBecomesProtectedDuringItsReplacement(t *testin
 	})})
 	require.ErrorContains(t, err, "is protected")
 	require.Len(t, s.contents("orders").Records["orders"], 2)
+}
+
+func TestARestoreDoesNotPushOtherTopicsBeyondTheClustersSize(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, 1, func(n *config.Node) {
+		n.Log.SegmentSize = config.MiB
+		n.Retain.Size = 8 * config.MiB
+	})
+	for _, topic := range []string{"orders", "invoices"} {
+		for range 6 {
+			value := make([]byte, 512<<10)
+			_, _ = rand.Read(value) // it never fails
+			_, err := s.proxy.Topic(topic).Produce(s.ctx, &logv1.Record{Value: value})
+			require.NoError(t, err)
+		}
+	}
+	file := s.backup()
+	s.requireRefused(file, Options{As: "old"}, "Give it a retention of its own")
+	s.mustRestore(file, Options{As: "old", RetainAge: new(time.Hour)})
+	s.mustRestore(file, Options{Replace: true}) // the replaced topic makes space
+	require.Len(t, s.contents("invoices").Records["invoices"], 6)
 }

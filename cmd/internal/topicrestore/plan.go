@@ -78,6 +78,9 @@ func (j *job) makePlan(ctx context.Context) (*Plan, error) {
 	if err := j.notePresent(ctx, p, d); err != nil {
 		return nil, err
 	}
+	if err := j.checkSharedSize(ctx, p.SharedBytes); err != nil {
+		return nil, err
+	}
 	if j.name() != j.Topic { // the members read the original
 		return p, nil
 	}

@@ -61,7 +61,7 @@ func (p *Plan) warnings() (all []string) {
 		add("No record was found for %s of the list, first in line %d. Check the spelling.", count(uint64(len(e.Unmatched)), "key"), e.Unmatched[0])
 	}
 	if p.SharedBytes > 0 {
-		add("The records count towards the cluster's retain.size of %s, which may then cut other topics too.", syntax.Size(uint64(p.SharedBytes)))
+		add("The records count towards the cluster's retain.size of %s, so other topics reach it sooner.", syntax.Size(uint64(p.SharedBytes)))
 	}
 	if !p.LastErasure.IsZero() {
 		add("The list of erasures must be complete up to %s.", p.LastErasure.Format(offline.PointTimeLayout))

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -159,7 +160,7 @@ func (v *Verifier) verify(token string) (*tokens.Grant, error) {
 
 // issuerOf returns the first issuer that has the token's issuer and one of its audiences.
 func (v *Verifier) issuerOf(c jwt.Claims) (*issuer, error) {
-	err := refusal("the token is from the issuer %.200q, which no jwt block of this proxy has", c.Issuer)
+	var accepted []string
 	for _, i := range v.issuers {
 		if i.Issuer != c.Issuer {
 			continue
@@ -167,9 +168,12 @@ func (v *Verifier) issuerOf(c jwt.Claims) (*issuer, error) {
 		if c.Audience.Contains(i.Audience) {
 			return i, nil
 		}
-		err = refusal("the token is for the audience %.200q: request one for %q", strings.Join(c.Audience, ", "), i.Audience)
+		accepted = append(accepted, strconv.Quote(i.Audience))
 	}
-	return nil, err
+	if len(accepted) == 0 {
+		return nil, refusal("the token is from the issuer %.200q, which no jwt block of this proxy has", c.Issuer)
+	}
+	return nil, refusal("the token is for the audience %.200q: request one for %s", strings.Join(c.Audience, ", "), strings.Join(accepted, " or "))
 }
 
 func checkTimes(c jwt.Claims, now time.Time) error {
