@@ -89,7 +89,7 @@ func TestWrongCredentialsAreExplained(t *testing.T) {
 	require.NotContains(t, bare.exitsWith(2, "topic list -address http://me:secret@"+plain).stderr, "secret")
 
 	file := filepath.Join(t.TempDir(), "token")
-	for text, code := range map[string]int{"user": 0, "\ufeffuser\r\n": 0, "\xff\xfeu\x00s\x00e\x00r\x00": 0, "": 1, "0a1b user\n": 1, strings.Repeat("x", 5000): 1} {
+	for text, code := range map[string]int{"user": 0, "\ufeffuser\r\n": 0, "\xff\xfeu\x00s\x00e\x00r\x00": 0, "": 1, "0a1b user\n": 1, strings.Repeat("x", 40_000): 1} {
 		require.NoError(t, os.WriteFile(file, []byte(text), 0o600))
 		got := shell{t, []string{"LOGD_ADDR=" + plain, "LOGD_TOKEN=guess"}}.exitsWith(code, "topic list -token-file", file)
 		require.Equal(t, code != 0, strings.Contains(got.stderr, file), got.stderr)

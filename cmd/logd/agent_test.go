@@ -86,7 +86,7 @@ func TestAgent(t *testing.T) {
 	require.EqualError(t, wrongProgram.Ready(ctx), "this is a logd node: use logd status -admin "+fact("Admin"))
 
 	got = logd(t, "", "status", "-admin", fact("Admin"))
-	require.Regexp(t, `(?s)^ID +`+fact("Node ID")+`\n.*\nReady +yes\nState +leader\n.*\nn1\.\S+ +storage +alive +127.0.0.1:\d+ +true +1.2.3\n$`, got.stdout, got.stderr)
+	require.Regexp(t, `(?s)^ID +`+fact("Node ID")+`\n.*\nReady +yes\nState +leader\n.*\nn1\.\S+ +storage +alive +127.0.0.1:\d+ +true +1.2.3 +none\n$`, got.stdout, got.stderr)
 
 	text, err := os.ReadFile(file)
 	require.NoError(t, err)

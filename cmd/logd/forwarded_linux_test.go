@@ -99,6 +99,7 @@ var forwardedSteps = []forwardedStep{
 	{command: "backup", args: "-o DIR/backup", want: "Backed up"},
 	{command: "bench consume", args: "-topic b -n 2"},
 	{command: "topic delete", args: "b"},
+	{command: "topic restore", args: "-i DIR/backup -work-dir DIR/restore -no-erasures -yes b", want: "Restored topic b"},
 	{command: "mirror", args: "-config DIR/mirror.hcl", runsUntil: "mirror status -config DIR/mirror.hcl", want: "copying"},
 	{command: "mirror status", args: "-config DIR/mirror.hcl -max-lag 1h", want: "copying"},
 	{command: "mirror skip", args: "-config DIR/mirror.hcl -yes late", code: 1, want: "late"},

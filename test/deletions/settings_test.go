@@ -69,8 +69,9 @@ var (
 	// otherChoices has the other settings of a reload. Of most, the manual says: "A lower limit deletes nothing."
 	otherChoices = choices{
 		"Topics.Max": {3}, "Topics.MaxPerPrincipal": {1}, "Topics.Create": {false}, "Topics.CreationsPerMinute": {1}, "Topics.Metrics": {[]string{"red"}},
-		"Topics.Protect": {[]string{"red", "b*"}},
-		"Cursors.Max":    {1}, "Cursors.MaxPerPrincipal": {1},
+		"ACL.ConsumerNames": {"off"}, // the others need a policy
+		"Topics.Protect":    {[]string{"red", "b*"}},
+		"Cursors.Max":       {1}, "Cursors.MaxPerPrincipal": {1},
 		"Queues.Max": {1}, "Queues.MaxPerPrincipal": {1}, "Queues.MaxJobs": {3}, "Queues.Create": {new(false)},
 		"RequestIDs.Max": {1}, "RequestIDs.Age": {2 * time.Minute},
 		"Transactions.MaxTimeout": {2 * time.Hour},

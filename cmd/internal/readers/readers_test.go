@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/resttest"
 	"github.com/logd-io/logd/pkg/client"
 )
 
@@ -127,6 +128,7 @@ func testPlace(t *testing.T, tb table, p place) {
 	s.awaitApplied()
 	slowBackup := finishSecondBackup()
 	s.awaitPurge(erasure, false)
+	resttest.Cluster(s.t, s.Nodes()) // a merge may follow the purge, and put a pack on the disks again
 	s.settle()
 	s.readAll(tb, afterPurge, slowBackup)
 }

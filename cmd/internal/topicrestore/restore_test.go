@@ -375,7 +375,9 @@ func TestRetentionSparesATopicUntilItsRestoreEnds(t *testing.T) {
 		s.create("later", client.TopicSettings{RetainAge: &config.RetainAge})
 		s.produce("later", "ann")
 		awaitExpiry("later") // by the floor that the two topics share
-		require.Len(t, s.contents("orders").Records["orders"], 1)
+		copied, err := s.proxy.Topic("orders").Describe(s.ctx)
+		require.NoError(t, err)
+		require.EqualValues(t, 1, copied.GetNext()-copied.GetLowest())
 	})})
 	awaitExpiry("orders")
 }
