@@ -116,6 +116,7 @@ type Catalog struct {
 	// The slots describe the log if it ends at one of these two positions.
 	published, staged record.Position
 	written           []write     // the topics that the staged batches extend
+	isOutrun          bool        // the packs may lack records that a topic has at the published position; see Stage
 	changes           uint64      // summary.Changes, as of the last ShowConsumers
 	changed           wait.Signal // fired by Load, and when the changes field rises
 	isApplying        bool        // from Begin to ShowConsumers, the consumers may be older than the topics
@@ -208,7 +209,7 @@ func (c *Catalog) nextPosition() (record.Position, error) {
 		return 0, ErrRestoring
 	}
 	position := record.Position(c.log.Visible())
-	if position == c.published || position == c.staged {
+	if position == c.staged || position == c.published && !c.isOutrun {
 		return position, nil
 	}
 	return 0, ErrRestoring

@@ -119,6 +119,9 @@ func (c *Catalog) keysAt(t *Topic) (k topicKeys, err error) {
 	case k.Position < k.view.Packed:
 		// The packs are ahead of this moment, and may lack the record that was the newest in it.
 		err = ErrRestoring
+	case k.Floor < min(k.view.Lowest, c.byID[k.ID].staged.Floor):
+		// The view already hides the records that staged entries delete, but the records that replace them are not readable yet.
+		err = ErrRestoring
 	case k.PositionAfter > k.tailFloor():
 		k.tail = c.tails.byTopic[k.ID]
 	}

@@ -119,8 +119,18 @@ func (c *Catalog) Stage(m *machine.Machine, u Update) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.isApplying = true
+	hasSwap := c.View().Last != m.Manifest().Last
 	c.stage(m, u)
 	c.noteErasures(u.erased, m.Manifest().Urgent)
+	// Until Wake, readers get a written topic with its old floor. They would take what the new packs leave out for a hole.
+	c.isOutrun = hasSwap && slices.ContainsFunc(c.written, write.deletesRecords)
+}
+
+// deletesRecords reports whether the staged entries also raise the floor of the written topic, or release its pinned records.
+func (w write) deletesRecords() bool {
+	before, after := &w.published, &w.slot.staged
+	isNew := before.ID == 0
+	return !isNew && (before.Floor < after.Floor || before.PinFloor() < after.PinFloor())
 }
 
 func (c *Catalog) stage(m *machine.Machine, u Update) {
@@ -256,6 +266,7 @@ func (c *Catalog) Wake() {
 
 func (c *Catalog) wake() {
 	c.published = c.staged
+	c.isOutrun = false
 	c.nextID = c.summary.NextID
 	for i := range c.written {
 		s := c.written[i].slot
