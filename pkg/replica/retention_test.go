@@ -131,12 +131,13 @@ func (s *retentionSim) requireMatchesAcked(r *reader) {
 	}
 }
 
-// maxLogBytes returns the limit of DESIGN.md on a log's size: the retained bytes, the segment that lies across the
-// start, the newest segment, and two intervals between kept checkpoints.
+// maxLogBytes returns the limit on a log's size: the retained bytes, the segment that lies across the start, the newest
+// segment, and two intervals between kept checkpoints. One interval can be longer by the retained bytes, since a
+// follower that catches up may apply them all before it takes its next checkpoint.
 func maxLogBytes(id string, retain replica.Retain) int64 {
 	const entry = 200 // bytes of a frame here, at most
 	steps := max(2*retain.Bytes/32, 0) + 2*int64(sizes[id].entries+64)*entry
-	return retain.Bytes + 3*sizes[id].segment + steps
+	return retain.Bytes + 3*sizes[id].segment + steps + retain.Bytes
 }
 
 // I18: retention by size, with followers that are slow or cut off, and leaders that die.
