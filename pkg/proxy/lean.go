@@ -30,7 +30,7 @@ var leanPrefixes = []string{
 	"logproxy_memory_",
 	"logproxy_ready",
 	"logproxy_requests_",
-	"logproxy_revocations",
+	"logproxy_revocations_failing",
 	"logproxy_token_",
 	"logproxy_upstream_avoided",
 	"logproxy_upstream_healthy",

@@ -77,6 +77,9 @@ var mayBeEmpty = map[string]string{
 	"logd_kafka_group_generation":                    "this test has no Kafka client",
 	"logd_kafka_group_rebalancing":                   "this test has no Kafka client",
 	"logproxy_kafka_request_duration_seconds_bucket": "this test has no Kafka client",
+	"logproxy_jwt_fetch_failing":                     "this test has no issuer",
+	"logproxy_jwt_keys":                              "this test has no issuer",
+	"logproxy_token_expiry_timestamp_seconds":        "this test has no tokens",
 
 	`logproxy_requests_total{method=~".*Stream",code=~"DataLoss|Internal|Unavailable|Unknown"}`: "no stream fails in this test, and a code has no series until it occurs",
 }

@@ -3,10 +3,11 @@ rule_files:
   - ../rules.yaml
 evaluation_interval: 1m
 tests:
-  # A change reaches n1 first and n3 last, within 12 minutes. Later n3 misses a change.
   - name: LogdRevocationsFailing
     interval: 1m
     input_series:
+      - {series: 'up{cluster="c",job="logd",instance="n1"}', values: '1x40'}
+      - {series: 'logd_replica_leader{cluster="c",job="logd",instance="n1"}', values: '1x40'}
       - {series: 'up{cluster="c",job="logproxy",instance="p1"}', values: '1x40'}
       - {series: 'logproxy_ready{cluster="c",job="logproxy",instance="p1"}', values: '1x40'}
       - {series: 'logproxy_revocations_failing{cluster="c",job="logproxy",instance="p1"}', values: '0x10 1x30'}
@@ -20,6 +21,8 @@ tests:
   - name: LogproxyTokenEndsSoon
     interval: 1m
     input_series:
+      - {series: 'up{cluster="c",job="logd",instance="n1"}', values: '1x40'}
+      - {series: 'logd_replica_leader{cluster="c",job="logd",instance="n1"}', values: '1x40'}
       - {series: 'up{cluster="c",job="logproxy",instance="p1"}', values: '1x40'}
       - {series: 'logproxy_ready{cluster="c",job="logproxy",instance="p1"}', values: '1x40'}
       - {series: 'logproxy_token_expiry_timestamp_seconds{cluster="c",job="logproxy",instance="p1",principal="shop"}', values: '605400x40'}
@@ -34,6 +37,8 @@ tests:
   - name: LogproxyIssuerUnreachable
     interval: 1m
     input_series:
+      - {series: 'up{cluster="c",job="logd",instance="n1"}', values: '1x40'}
+      - {series: 'logd_replica_leader{cluster="c",job="logd",instance="n1"}', values: '1x40'}
       - {series: 'up{cluster="c",job="logproxy",instance="p1"}', values: '1x40'}
       - {series: 'logproxy_ready{cluster="c",job="logproxy",instance="p1"}', values: '1x40'}
       - {series: 'logproxy_jwt_fetch_failing{cluster="c",job="logproxy",instance="p1",issuer="sso"}', values: '0x2 1x5 0x2 1x30'}
