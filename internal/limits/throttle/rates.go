@@ -11,8 +11,21 @@ type Rates struct {
 	Produce  int64 // bytes
 	Consume  int64 // bytes
 	Requests int   // calls, new streams, and messages on streams
-	// Overrides replace these for some principals. Their patterns differ.
-	Overrides []Override
+
+	overrides *[]Override // a pointer, since programs may compare the Rates that they pass to server.Server.SetRates
+}
+
+// With returns the rates with further overrides. The patterns of all overrides must differ.
+func (r Rates) With(overrides ...Override) Rates {
+	r.overrides = new(slices.Concat(r.allOverrides(), overrides))
+	return r
+}
+
+func (r Rates) allOverrides() []Override {
+	if r.overrides == nil {
+		return nil
+	}
+	return *r.overrides
 }
 
 // Override has other rates for some principals. A nil rate comes from the next shorter pattern that matches, or from Rates.
@@ -61,7 +74,7 @@ type rules []rule
 // rulesOf works out all three rates of each override, so that a call needs only its first match. It returns nil if nothing
 // is limited.
 func rulesOf(r Rates) rules {
-	overrides := slices.SortedFunc(slices.Values(r.Overrides), func(a, b Override) int {
+	overrides := slices.SortedFunc(slices.Values(r.allOverrides()), func(a, b Override) int {
 		return cmp.Or(cmp.Compare(parseScope(a.Pattern).specificity(), parseScope(b.Pattern).specificity()), strings.Compare(a.Pattern, b.Pattern))
 	})
 	all := rules{{produce: r.Produce, consume: r.Consume, requests: r.Requests}}

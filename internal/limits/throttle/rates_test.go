@@ -30,7 +30,7 @@ func TestEachRateComesFromTheLongestPatternThatSetsIt(t *testing.T) {
 	}
 	for base, others := range map[int]int{0: unlimited, 50: 50} {
 		testutil.Bubble(t, func(t *testing.T) {
-			th, _ := newThrottle(t, throttle.Rates{Requests: base, Overrides: overrides})
+			th, _ := newThrottle(t, throttle.Rates{Requests: base}.With(overrides...))
 			for principal, want := range map[string]int{
 				"shop": others, "bil": others, "bills": 10, "billing": 30, "billing-1": 20, "billing-2": 20, "billing-api": 20, "billing-batch": unlimited,
 			} {
@@ -47,7 +47,7 @@ func TestEachRateComesFromTheLongestPatternThatSetsIt(t *testing.T) {
 func TestAChangedOverrideRestartsOnlyItsPrincipals(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		with := func(n int) throttle.Rates {
-			return throttle.Rates{Requests: 10, Overrides: []throttle.Override{{Pattern: "billing", Requests: &n}}}
+			return throttle.Rates{Requests: 10}.With(throttle.Override{Pattern: "billing", Requests: &n})
 		}
 		th, _ := newThrottle(t, with(20))
 		require.Equal(t, 20, burstOf(th, "billing"))
@@ -60,7 +60,7 @@ func TestAChangedOverrideRestartsOnlyItsPrincipals(t *testing.T) {
 
 func TestACrowdOfOtherPrincipalsTakesNothingFromAnOverride(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		th, _ := newThrottle(t, throttle.Rates{Requests: 10, Overrides: []throttle.Override{{Pattern: "billing", Requests: new(20)}}})
+		th, _ := newThrottle(t, throttle.Rates{Requests: 10}.With(throttle.Override{Pattern: "billing", Requests: new(20)}))
 		for i := range 5000 {
 			_ = th.Call(fmt.Sprint("user", i)) // the last ones share an account, and use it up
 		}
