@@ -44,6 +44,16 @@ func (r *upgradeResult) affectedText() string {
 	return text.String()
 }
 
+// nullsText warns of the only data that a switch deletes, or returns "".
+func (r *upgradeResult) nullsText() string {
+	const firstWithNullTombstones = 5
+	if r.Format < firstWithNullTombstones || r.Previous >= firstWithNullTombstones {
+		return ""
+	}
+	return "In topics with keys = newest, the switch deletes each key whose newest value is null, as Kafka would.\n" +
+		"To keep such a key, first give it an empty value.\n"
+}
+
 func upgradeCommand() cli.Command {
 	return cli.Command{
 		Name:     "operator upgrade",
@@ -115,11 +125,12 @@ func upgrade(ctx context.Context, env cli.Env, connect *cli.Connect, format cli.
 	case r.Previous == r.Format:
 		return format.Answer(env.Stdout, r, fmt.Sprintf("==> The cluster already has format %d\n", r.Format))
 	case dryRun:
-		return format.Answer(env.Stdout, r, fmt.Sprintf("==> The cluster can switch from format %d to format %d; nothing was changed\n", r.Previous, r.Format))
+		result := fmt.Sprintf("==> The cluster can switch from format %d to format %d; nothing was changed\n", r.Previous, r.Format)
+		return format.Answer(env.Stdout, r, r.nullsText()+result)
 	case !yes:
 		warning := fmt.Sprintf("The switch from format %d to format %d cannot be undone: you can no longer roll back to an older version.\n"+
 			"First upgrade all proxies, mirrors and backup programs. Older ones stop at a topic that Kafka's transactions have used.", r.Previous, r.Format)
-		if err := confirm(env, format, warning, "upgrade"); err != nil {
+		if err := confirm(env, format, r.nullsText()+warning, "upgrade"); err != nil {
 			return err
 		}
 	}

@@ -142,8 +142,9 @@ func TestUpgradeFirstNamesTheSettingsThatBeginToApply(t *testing.T) {
 		return logd(t, stdin, append([]string{"operator", "upgrade", "-address", addr}, flags...)...).stdout
 	}
 	const list = `(?s)  orders: max.message.bytes=1000\n  and those of 2 more topics\n.*`
-	require.Regexp(t, list+"nothing was changed", upgrade("", "-dry-run"))
-	require.Regexp(t, list+"Type upgrade", upgrade("no\n"))
+	const nulls = `deletes each key whose newest value is null.*`
+	require.Regexp(t, list+nulls+"nothing was changed", upgrade("", "-dry-run"))
+	require.Regexp(t, list+nulls+"Type upgrade", upgrade("no\n"))
 	require.Regexp(t, list+"has switched", upgrade("", "-yes"))
 	require.JSONEq(t, `{"previous_format": 4, "format": 5, "dry_run": true, "omitted_topics": 2,
 		"affected_topics": [{"name": "orders", "settings": ["max.message.bytes=1000"]}]}`, upgrade("", "-dry-run", "-format", "json"))
