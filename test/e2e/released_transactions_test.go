@@ -103,7 +103,7 @@ func (s *sampleWriter) writeRestored(source, name string) {
 	backup := filepath.Join(dir, sampleBackup)
 	s.w.logd("backup", "-address", s.w.proxy.Addr, "-topic", source, "-o", backup)
 	admin := s.w.Cert("admin")
-	s.w.logd("topic", "restore", "-address", s.w.Nodes[0].Addr, "-ca-cert", admin.CA, "-cert", admin.Cert, "-key", admin.Key,
+	s.w.logd("topic", "restore", "-address", s.w.Nodes[0].RPC, "-ca-cert", admin.CA, "-cert", admin.Cert, "-key", admin.Key,
 		"-i", backup, "-work-dir", filepath.Join(dir, "work"), "-no-erasures", "-as", name, "-yes", source)
 }
 
