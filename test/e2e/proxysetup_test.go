@@ -123,7 +123,12 @@ func TestTheLeanMetricsServeTheShippedAlerts(t *testing.T) {
 	require.Less(t, len(few), 140)
 	require.Contains(t, all, "logproxy_gossip_health_score")
 	rules := testutil.ReadFile(t, filepath.Join("..", "..", "deploy", "prometheus", "rules.yaml"))
+	// A proxy has these only with tokens or issuers. TestTheLeanSetHasTheSeriesOfTheAlerts, in pkg/proxy, covers them.
+	optional := []string{"logproxy_token_expiry_timestamp_seconds", "logproxy_jwt_fetch_failing"}
 	for _, word := range regexp.MustCompile(`[\w:]+`).FindAllString(rules, -1) {
+		if slices.Contains(optional, word) {
+			continue
+		}
 		if strings.HasPrefix(word, "logproxy_") || slices.Contains(all, word) {
 			require.Contains(t, few, word, "add it to pkg/proxy/lean.go")
 		}

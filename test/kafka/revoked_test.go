@@ -95,10 +95,11 @@ func TestARevokedCertificateLosesItsConnectionsInEveryProtocol(t *testing.T) {
 			c := start(t, oneNode, withRevokedFiles(t))
 			c.produceOne()
 			node := c.Nodes()[0]
-			file := node.Config().RevokedFile
+			// With one file for both, the node could be first, and end the proxy's calls with an error instead of their connections.
+			proxyFile := emptyRevokedFile(t)
 			gateway := c.addProxy(func(conf *config.Proxy) {
 				conf.Listener.TLS = c.certificate("proxy1")
-				conf.RevokedFile = file
+				conf.RevokedFile = proxyFile
 			})
 			anyProtocol := loadSource(t, c.certificate("client")).Client("", "", "")
 
@@ -121,8 +122,9 @@ func TestARevokedCertificateLosesItsConnectionsInEveryProtocol(t *testing.T) {
 			if by == "key" {
 				line = keyLine(t, c.certificate("client"))
 			}
-			testutil.ReplaceFile(t, file, line)
+			files := []string{proxyFile, node.Config().RevokedFile}
 			for i, log := range logs {
+				testutil.ReplaceFile(t, files[i], line)
 				_ = requireStreamEnds(t, streams[i])
 				_, err := log.Consume(t.Context(), &logv1.ConsumeRequest{})
 				require.Error(t, err)

@@ -57,7 +57,11 @@ func TestKafkasTopicReturnsWithItsSettingsAndWithoutOpenRecords(t *testing.T) {
 	result := s.mustRestore(file, Options{Replace: true, OnStep: at(Awaiting, txn.Commit)})
 	require.Equal(t, []string{"billing"}, result.Groups)
 	require.Len(t, contentsOf(t, result.Replaced, "orders").Records["orders"], 3)
-	require.Equal(t, want, s.contents("orders"))
+	got := s.contents("orders")
+	// Deleting the replaced topic makes the node pack its log. That may have compacted the restored topic by now.
+	require.GreaterOrEqual(t, got.Topics[0].Clean, want.Topics[0].Clean)
+	got.Topics[0].Clean = want.Topics[0].Clean
+	require.Equal(t, want, got)
 
 	txntest.New(t, s.Kafka(), "shop").Write(order("afterwards")).Commit()
 	member := s.kafka(kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"), kgo.FetchIsolationLevel(kgo.ReadUncommitted()))
