@@ -145,8 +145,13 @@ func (r replacement) apply(root, name string, files map[string]string) error {
 	if n := strings.Count(source, old); n != 1 {
 		return fmt.Errorf("%q occurs %d times, not once", old, n)
 	}
+	before, after, _ := strings.Cut(source, old)
+	planted := strings.Join(r.new, "\n")
+	if capturesCondition(before, planted, after) {
+		return fmt.Errorf("%q is part of a longer condition, which would change even without the bug; add parentheses", old)
+	}
 	condition := fmt.Sprintf("(plantedBug == %q)", name)
-	source = strings.Replace(source, old, strings.ReplaceAll(strings.Join(r.new, "\n"), "PLANTED", condition), 1)
+	source = before + strings.ReplaceAll(planted, "PLANTED", condition) + after
 	syntax, err := parser.ParseFile(token.NewFileSet(), r.file, source, parser.SkipObjectResolution)
 	if err != nil {
 		return err
@@ -155,6 +160,14 @@ func (r replacement) apply(root, name string, files map[string]string) error {
 	files[filepath.Join(filepath.Dir(r.file), "planted_overlay.go")] =
 		fmt.Sprintf(`package %s; import "os"; var plantedBug = os.Getenv(%q)`, syntax.Name, bugVariable)
 	return nil
+}
+
+// capturesCondition reports whether PLANTED would bind to a condition beside its replacement. In "a || PLANTED && b", the
+// code has lost b in the checks of all other bugs too.
+func capturesCondition(before, planted, after string) bool {
+	capturesNext := strings.HasSuffix(planted, "|| PLANTED") && strings.HasPrefix(strings.TrimSpace(after), "&&")
+	capturesPrevious := strings.HasPrefix(planted, "PLANTED ||") && strings.HasSuffix(strings.TrimSpace(before), "&&")
+	return capturesNext || capturesPrevious
 }
 
 // writeOverlay writes the files into dir, and returns the argument for go's -overlay flag.

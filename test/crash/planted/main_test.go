@@ -76,3 +76,10 @@ func TestBugsAreSelectedByName(t *testing.T) {
 	_, err = load(".", []string{"disk-*", "absent"})
 	require.ErrorContains(t, err, `matches "absent"`)
 }
+
+func TestABugMustNotCaptureAConditionBesideIt(t *testing.T) {
+	require.True(t, capturesCondition("return ", "a || PLANTED", " && b"))
+	require.True(t, capturesCondition("return a &&\n", "PLANTED || b", "\n"))
+	require.False(t, capturesCondition("return a && ", "b || PLANTED", "\n"))
+	require.False(t, capturesCondition("return ", "(a || PLANTED)", " && b"))
+}
