@@ -412,7 +412,7 @@ func (r *Reader) soleSource() *readPartition {
 func (r *Reader) readDirectly(p *readPartition, maxBytes int, buffer func(int) []byte) ([]PartitionBatch, error) {
 	pieces, err := r.c.readPieces(r.merge.nextPieces(p.mergedPartition, maxBytes, buffer))
 	if err != nil {
-		return nil, r.explain(p.mergedPartition, err)
+		return nil, r.recoverFrom(p.mergedPartition, err)
 	}
 	horizons, err := r.checkNothingMissed()
 	if err != nil {
@@ -479,7 +479,9 @@ func (r *Reader) fill(maxBytes int) error {
 			m.waiting.Delete(p)
 			continue
 		case err != nil:
-			return r.explain(p, err)
+			if err := r.recoverFrom(p, err); err != nil {
+				return err
+			}
 		}
 		bound = min(bound, m.shrinkPool(maxBytes))
 	}

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -30,11 +31,12 @@ func (w *written) isTombstone() bool { return record.IsTombstone(w.data) }
 // world changes a topic at random, and keeps a plain list of its records.
 type world struct {
 	*store
-	random     *rand.Rand
-	hasKeys    bool
-	records    []*written // by position
-	floorMoves int
-	counts     map[string]int
+	random       *rand.Rand
+	hasKeys      bool
+	records      []*written // by position
+	floorMoves   int
+	expiredBelow int // an index of records
+	counts       map[string]int
 }
 
 func (w *world) in(partition int) (records []*written) {
@@ -53,7 +55,7 @@ func (w *world) write(partition int) {
 		sizes = 15
 	}
 	next := w.partition(partition).Next
-	if next == 0 {
+	if t := w.partition(partition); !t.HasRecords() {
 		w.floorMoves++ // to the first record
 	}
 	for i := range 1 + w.random.IntN(1<<w.random.IntN(5)) {
@@ -115,16 +117,33 @@ func (w *world) change() {
 		}
 	case n < 21 && w.hasKeys:
 		w.compactPartition(partition)
+	case n < 27 && w.partition(0).Config.RetainAge > 0:
+		w.expireSome()
 	default:
 		w.write(partition)
 	}
 }
 
+// expireSome moves the floor of all partitions. Unlike a trim, it does not say which offset follows the floor.
+func (w *world) expireSome() {
+	below := min(w.expiredBelow+w.random.IntN(40), len(w.records))
+	if below == w.expiredBelow {
+		return
+	}
+	w.expire(record.Position(below)) // the log has no other topic
+	w.expiredBelow = below
+	w.floorMoves++
+	for _, r := range w.records[:below] {
+		r.isTrimmed = true
+	}
+}
+
 // follower is a reader, with what the model expects of it.
 type follower struct {
-	w      *world
-	query  catalog.Query
-	reader *catalog.Reader
+	w         *world
+	query     catalog.Query
+	reader    *catalog.Reader
+	isResumed bool // reader has only a bookmark, and has yet to return a page
 	// next is the index in world.records of the next record. Backward, it is the index after that.
 	next             int
 	floorMovesBefore int               // world.floorMoves when it began
@@ -148,7 +167,9 @@ func (w *world) follow() *follower {
 	case 1:
 		f.query.Offsets = map[int]record.Offset{}
 		for partition := range w.Partitions(orders) {
-			kept := slices.DeleteFunc(w.in(partition), func(r *written) bool { return r.isTrimmed })
+			lowest, err := w.Lowest(w.partition(partition))
+			require.NoError(w.t, err)
+			kept := w.in(partition)[lowest:]
 			if isRead := f.query.Partition == catalog.AllPartitions || f.query.Partition == partition; isRead && len(kept) > 0 && w.random.IntN(3) > 0 {
 				f.query.Offsets[partition] = kept[w.random.IntN(len(kept))].offset
 			}
@@ -200,6 +221,7 @@ func (f *follower) read() bool {
 	t := f.w.t
 	if f.reader.Bookmark() != "" && f.w.random.IntN(3) == 0 {
 		f.reader = f.w.resume(f.query, f.reader)
+		f.isResumed = true
 		f.w.counts["resumed"]++
 	}
 	maxBytes := 1 << (6 + f.w.random.IntN(11))
@@ -209,6 +231,7 @@ func (f *follower) read() bool {
 		f.checkRefusal(err)
 		return false
 	}
+	f.isResumed = false
 	if len(page) == 0 {
 		require.Nil(t, f.expect(), "the reader has ended early")
 		f.w.counts["ends"]++
@@ -284,8 +307,11 @@ func (f *follower) checkRefusal(err error) {
 	isGone := slices.ContainsFunc(unread, func(r *written) bool { return r.isTrimmed || r.isCompacted })
 	switch {
 	case errors.Is(err, catalog.ErrRecordsMissed):
-		require.True(t, isGone, "%v", err)
+		// A bookmark's sum does not tell where a hole is, so one behind the reader may look like a loss too.
+		hasHole := slices.ContainsFunc(f.w.records, func(r *written) bool { return r.isCompacted })
+		require.True(t, isGone || f.isResumed && hasHole, "%v", err)
 		require.Greater(t, f.w.floorMoves, f.floorMovesBefore, "no floor has moved since the reader began: %v", err)
+		require.Greater(t, f.w.highestFloor(), record.Position(f.next), "no floor has passed the reader: %v", err)
 		f.w.counts["missed records"]++
 	case errors.Is(err, catalog.ErrTombstonesMissed):
 		require.True(t, f.w.hasKeys && len(unread) > 0, "%v", err)
@@ -297,10 +323,20 @@ func (f *follower) checkRefusal(err error) {
 	require.Error(t, again, "the reader goes on after %v", err)
 }
 
+func (w *world) highestFloor() (floor record.Position) {
+	for partition := range w.Partitions(orders) {
+		floor = max(floor, w.partition(partition).Floor)
+	}
+	return floor
+}
+
 func newWorld(t *testing.T, seed uint64, counts map[string]int) *world {
 	config := record.TopicConfig{Partitions: []uint32{1, 2, 7}[seed%3]}
 	if seed%2 == 1 {
 		config.Keys = record.KeysNewest
+	}
+	if seed%4 >= 2 {
+		config.RetainAge = time.Hour
 	}
 	return &world{store: openStore(t, config), random: rand.New(rand.NewPCG(seed, 0)), hasKeys: seed%2 == 1, counts: counts}
 }
@@ -321,8 +357,8 @@ func (w *world) run(changes int, check func()) {
 	}
 }
 
-// Readers with random starts, directions and limits follow a topic that is packed, evicted, trimmed, erased, compacted and
-// given more partitions between their pages. Each gets exactly the model's records, or the error for what it has missed.
+// Readers with random starts, directions and limits follow a topic that is packed, evicted, trimmed, expired, erased, compacted
+// and given more partitions between their pages. Each gets exactly the model's records, or the error for what it has missed.
 func TestAReaderGetsWhatAModelHas(t *testing.T) {
 	counts := map[string]int{}
 	for seed := range uint64(24) {

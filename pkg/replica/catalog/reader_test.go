@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -83,6 +84,36 @@ func TestAnOldTrimDoesNotStopThePagesOfACompactedTopic(t *testing.T) {
 	for _, want := range []string{"0:0", "0:2", "1:1", ""} {
 		require.Equal(t, want, s.next(r, 0))
 		r = s.resume(whole(false), r)
+	}
+}
+
+// Once compaction has removed the records at a floor, the lowest offset is an estimate, which the records of other partitions
+// raise too far. The reader's position still tells whether it can have lost something.
+func TestAFloorBehindAReaderDoesNotStopItAtAHole(t *testing.T) {
+	for name, hasToMerge := range map[string]bool{"one partition has news": false, "both have": true} {
+		t.Run(name, func(t *testing.T) {
+			s := openStore(t, record.TopicConfig{Partitions: 2, Keys: record.KeysNewest, RetainAge: time.Hour})
+			s.putOneIn(0, 1, 1, 1, 1)
+			r, overtaken := s.reader(whole(false)), s.reader(whole(false))
+			require.Equal(t, "0:0 1:0 1:1 1:2 1:3", s.next(r, 1<<20))
+			require.Equal(t, "0:0 1:0 1:1 1:2 1:3", s.next(overtaken, 1<<20))
+			s.putOneIn(0, 0, 0)
+			want := "0:3"
+			if hasToMerge {
+				s.putOneIn(1)
+				want = "0:3 1:4"
+			}
+			s.compact(0, false)
+			s.expire(5)
+			lowest, err := s.Lowest(s.partition(0))
+			require.NoError(t, err)
+			require.EqualValues(t, 3, lowest, "the floor has deleted only offset 0")
+			require.Equal(t, want, s.next(s.resume(whole(false), r), 1<<20))
+			require.Equal(t, want, s.next(r, 1<<20))
+
+			s.expire(6)
+			s.requireFailure(overtaken, catalog.ErrRecordsMissed)
+		})
 	}
 }
 

@@ -1,6 +1,8 @@
 package catalog
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 
 	"github.com/logd-io/logd/pkg/commitlog"
@@ -52,6 +54,44 @@ func (r *Reader) checkNothingMissed() (horizonSum uint64, _ error) {
 	}
 	r.advanceCleanIndex()
 	return horizonSum, nil
+}
+
+// recoverFrom returns nil if it has moved p past the cause of a failed read, and otherwise explains the error.
+//
+// Once compaction has removed the records at a floor, the lowest offset is an estimate, and may lie beyond offsets that no floor
+// has passed. If the floor is behind the reader, compaction alone has removed the offsets up to the lowest. They are a hole.
+func (r *Reader) recoverFrom(p *mergedPartition, err error) error {
+	err = r.explain(p, err)
+	if r.query.Backward || !errors.Is(err, ErrRecordsMissed) {
+		return err
+	}
+	checkLoads := r.c.WatchLoads() // an older state would have a lower floor
+	now, findErr := r.c.FindID(p.ID)
+	if findErr != nil {
+		return findErr
+	}
+	lowest, lowestErr := r.c.ReadableFrom(now.with(r.query.Patience), p.offset)
+	floor, exists := r.c.stagedFloor(p.ID) // after the search, so that it covers all that the search has seen deleted
+	if failure := cmp.Or(lowestErr, checkLoads()); failure != nil {
+		return failure
+	}
+	unreadFrom := max(r.position, r.merge.positionAt(p.head))
+	if !exists || floor > unreadFrom || lowest == p.offset {
+		return err
+	}
+	r.merge.move(p, lowest, p.head)
+	return nil
+}
+
+// stagedFloor returns a position below which lie all records of a partition that a finished read may have found deleted.
+func (c *Catalog) stagedFloor(id uint64) (_ record.Position, exists bool) {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	s := c.byID[id]
+	if s == nil {
+		return 0, false
+	}
+	return max(s.staged.Floor, c.View().Lowest), true
 }
 
 // restoreCleanOffsets replaces the clean offsets of the reads before the bookmark, which that does not tell; mu is held.

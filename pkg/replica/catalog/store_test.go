@@ -112,6 +112,11 @@ func (s *store) trim(partition int, before record.Offset) {
 	s.do(entry.ChangeTopic(entry.TopicChange{Op: entry.Trim, Name: t.Name, First: before, Floor: floor}))
 }
 
+// expire deletes the records of all partitions below a position, as retention by age does. The topic must have an age.
+func (s *store) expire(below record.Position) {
+	s.do(entry.SetFloors([]entry.Floor{{Age: s.partition(0).Config.RetainAge, Position: below}}))
+}
+
 func (s *store) erase(partition int, offset record.Offset) {
 	s.do(entry.Erase(&manifest.Erase{Topic: s.partition(partition).ID, Ranges: []manifest.Range{{From: offset, To: offset + 1}}}))
 }

@@ -251,11 +251,21 @@ func (f *simFollower) checkStop(r *simReader, err error) {
 			// A bookmark has only the sum of the offsets. So what compaction has removed from this partition looks like a
 			// loss if any floor has moved beyond the bookmark meanwhile. readsWhole checks that an idle topic is never refused.
 			return
+		case errors.Is(err, catalog.ErrRecordsMissed) && f.hasFloorAheadAtHole(r, t):
+			return
 		case errors.Is(err, catalog.ErrTombstonesMissed) && t.compaction.Horizon > 0:
 			return
 		}
 	}
 	r.fail(ruleFollows, "%+v is stopped at position %d without a reason: %v", f.query, f.next, err)
+}
+
+// hasFloorAheadAtHole reports whether a floor has passed the follower, and a hole follows that floor. The hole's positions are
+// forgotten, so no node can tell on which side of the floor its records were; mu is held.
+func (f *simFollower) hasFloorAheadAtHole(r *simReader, t *simTopic) bool {
+	now, err := r.c.FindID(t.id)
+	hasPassed := err != nil || now.Floor > f.next // a node that is restoring its state does not say
+	return hasPassed && t.lowest < len(t.records) && t.mayLack(record.Offset(t.lowest))
 }
 
 // readsWhole reports whether a node has served all records of a topic in one direction, with a new reader for each page.
