@@ -138,6 +138,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	f.topics.Stage(f.m, update)
 	if len(f.result.Accepted) > 0 {
 		if err := f.log.Publish(f.result.Accepted); err != nil {
+			f.topics.Wake() // its readers get ErrRestoring now, instead of waiting for the log
 			f.fail(fmt.Errorf("publish offsets: %w", err))
 		}
 	}

@@ -118,7 +118,7 @@ type Catalog struct {
 	written           []write     // the topics that the staged batches extend
 	isOutrun          bool        // the packs may lack records that a topic has at the published position; see Stage
 	changes           uint64      // summary.Changes, as of the last ShowConsumers
-	changed           wait.Signal // fired by Load, and when the changes field rises
+	changed           wait.Signal // fired by Load, when the changes field rises, and when isOutrun ends
 	isApplying        bool        // from Begin to ShowConsumers, the consumers may be older than the topics
 	shown             wait.Signal // fired when isApplying becomes false
 	closed            bool
@@ -169,7 +169,7 @@ func (c *Catalog) IsEnabled() bool { return c.Format() >= entry.FormatTopics }
 
 // Find returns the topic with that name, ErrNotFound or ErrRestoring.
 func (c *Catalog) Find(name string) (Topic, error) {
-	c.mu.RLock()
+	c.lockReadable(c.mu.RLocker())
 	defer c.mu.RUnlock()
 	return c.find(name)
 }
@@ -185,7 +185,7 @@ func (c *Catalog) find(name string) (Topic, error) {
 
 // FindID is Find by a topic's id.
 func (c *Catalog) FindID(id uint64) (Topic, error) {
-	c.mu.RLock()
+	c.lockReadable(c.mu.RLocker())
 	defer c.mu.RUnlock()
 	return c.findID(id)
 }
@@ -199,6 +199,26 @@ func (c *Catalog) findID(id uint64) (Topic, error) {
 		name = record.DefaultTopic
 	}
 	return c.find(name)
+}
+
+// lockReadable takes a lock of mu once the topics can be shown. They cannot while the packs are ahead of the log, which lasts from
+// Stage until the log has published. An error would not do for that moment: it comes on a healthy leader too, and many
+// callers take any error for a missing topic. A produce would then ignore the topic's partitions and settings.
+func (c *Catalog) lockReadable(l sync.Locker) {
+	for l.Lock(); c.awaitsLog(); l.Lock() {
+		l.Unlock()
+		c.mu.Lock()
+		awaitsLog, changed := c.awaitsLog(), c.changed.Next()
+		c.mu.Unlock()
+		if awaitsLog {
+			<-changed
+		}
+	}
+}
+
+// awaitsLog reports whether lockReadable must wait; mu is held.
+func (c *Catalog) awaitsLog() bool {
+	return c.isOutrun && !c.closed && record.Position(c.log.Visible()) != c.staged
 }
 
 // nextPosition returns the position up to which the log is readable, or ErrRestoring if the slots do not describe the
@@ -264,7 +284,7 @@ func (c *Catalog) Wait(ctx context.Context, t Topic, offset record.Offset) (Topi
 
 // poll returns the current state of t and, if the record at offset is not readable yet, a channel to wait on.
 func (c *Catalog) poll(t *Topic, offset record.Offset) (current Topic, event <-chan struct{}, err error) {
-	c.mu.Lock()
+	c.lockReadable(&c.mu)
 	defer c.mu.Unlock()
 	current, err = c.find(t.Name)
 	s := c.slots[t.Name]

@@ -168,7 +168,7 @@ type ConsumerView struct {
 // Consumer returns a cursor or a queue with its topic. Its errors are those of FindForClient, and a
 // *record.InvalidError for a mirror's copy.
 func (c *Catalog) Consumer(name record.Consumer) (ConsumerView, error) {
-	c.mu.Lock()
+	c.lockReadable(&c.mu)
 	defer c.mu.Unlock()
 	t, err := c.find(name.Topic)
 	t = t.SeenBy(name)

@@ -95,7 +95,7 @@ func (c *Catalog) ShowGroups(m *machine.Machine, names map[string]struct{}) {
 
 // Group returns the group with a name from record.GroupCursor. Its error is ErrRestoring.
 func (c *Catalog) Group(name string) (_ KafkaGroup, exists bool, _ error) {
-	c.mu.RLock()
+	c.lockReadable(c.mu.RLocker())
 	defer c.mu.RUnlock()
 	if _, err := c.nextPosition(); err != nil {
 		return KafkaGroup{}, false, err

@@ -98,7 +98,7 @@ func (k *topicKeys) logFloor() record.Position { return max(k.Floor, k.view.LogF
 func (k *topicKeys) tailFloor() record.Position { return max(k.PinFloor(), k.view.LogFloor()) }
 
 func (c *Catalog) keysOf(id uint64) (topicKeys, error) {
-	c.mu.RLock()
+	c.lockReadable(c.mu.RLocker())
 	defer c.mu.RUnlock()
 	t, err := c.findID(id)
 	if err != nil {

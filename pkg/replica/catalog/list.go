@@ -18,7 +18,7 @@ const listStep = 64
 
 // List returns a consistent snapshot of all topics, sorted by name, or ErrRestoring.
 func (c *Catalog) List() ([]Topic, error) {
-	c.mu.RLock()
+	c.lockReadable(c.mu.RLocker())
 	list, err := c.copyAllTopics()
 	c.mu.RUnlock()
 	return c.dateDefault(list), err
@@ -35,7 +35,7 @@ func (c *Catalog) TopicsAfter(prefix, after string, n int, filter func(name stri
 	return func(yield func(Topic, error) bool) {
 		for last := after; ; {
 			names := c.selectNames(prefix, last, n, filter)
-			c.mu.RLock()
+			c.lockReadable(c.mu.RLocker())
 			list, err := c.copyTopics(names)
 			c.mu.RUnlock()
 			if err != nil {

@@ -60,7 +60,7 @@ func (c *Catalog) Restoring() (rows []Topic) {
 
 // FindForClient is Find with CheckRestore, as of the same moment.
 func (c *Catalog) FindForClient(name string) (Topic, error) {
-	c.mu.RLock()
+	c.lockReadable(c.mu.RLocker())
 	defer c.mu.RUnlock()
 	if err := c.checkRestore(name); err != nil {
 		return Topic{}, err

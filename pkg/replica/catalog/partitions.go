@@ -43,7 +43,7 @@ func partitionOf(row string) int {
 
 // Rows returns all partitions of the topic with a bare name, in order and of one moment. Its errors are those of Find.
 func (c *Catalog) Rows(base string) ([]Topic, error) {
-	c.mu.RLock()
+	c.lockReadable(c.mu.RLocker())
 	defer c.mu.RUnlock()
 	position, err := c.nextPosition()
 	if err != nil {

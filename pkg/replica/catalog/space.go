@@ -131,7 +131,7 @@ func (c *Catalog) stored(t *Topic, bytes uint64) uint64 {
 
 // Holder returns the topic with most stored bytes. There is none while no topic has records.
 func (c *Catalog) Holder() (largest Topic, ok bool) {
-	c.mu.RLock()
+	c.lockReadable(c.mu.RLocker())
 	defer c.mu.RUnlock()
 	s := c.space.Load()
 	most := uint64(0)

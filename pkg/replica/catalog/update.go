@@ -257,7 +257,8 @@ func (c *Catalog) remove(s *slot) {
 	s.grew.Fire()
 }
 
-// Wake wakes the readers of the topics whose records the log has just published.
+// Wake wakes the readers of the topics whose records the log has just published. It must follow each Stage, even if the log
+// has failed, since readers may be waiting for it.
 func (c *Catalog) Wake() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -266,7 +267,10 @@ func (c *Catalog) Wake() {
 
 func (c *Catalog) wake() {
 	c.published = c.staged
-	c.isOutrun = false
+	if c.isOutrun {
+		c.isOutrun = false
+		c.changed.Fire()
+	}
 	c.nextID = c.summary.NextID
 	for i := range c.written {
 		s := c.written[i].slot

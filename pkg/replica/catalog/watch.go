@@ -5,7 +5,7 @@ import "github.com/logd-io/logd/pkg/commitlog"
 // Watch is FindForClient for a reader that waits for many topics. The channel is closed when the topic may have grown, or is
 // deleted.
 func (c *Catalog) Watch(name string) (Topic, <-chan struct{}, error) {
-	c.mu.Lock()
+	c.lockReadable(&c.mu)
 	defer c.mu.Unlock()
 	if c.closed {
 		return Topic{}, nil, commitlog.ErrClosed

@@ -38,7 +38,7 @@ type wholeKeys struct {
 
 // wholeKeysOf is the keyScope of the topic whose partition 0 has that id.
 func (c *Catalog) wholeKeysOf(id uint64) (topicKeys, error) {
-	c.mu.RLock()
+	c.lockReadable(c.mu.RLocker())
 	defer c.mu.RUnlock()
 	first, err := c.findID(id)
 	if err != nil {
