@@ -64,18 +64,23 @@ func (n *simNode) isBehind() bool {
 	return len(c.Packs.Missing(c.View().Runs)) > 0 || uint64(c.View().LogFloor()) < n.r.Log().Start().Offset
 }
 
-// isApplying reports whether the node may be within a batch of entries. If that has a write, a trim and a rewrite, the view
-// lacks the trimmed records a moment before the topic shows its new floor. A read of them must then retry.
-func (r *simReader) isApplying() bool {
-	return r.engine == nil || r.engine.IsApplying()
+// watchApplying returns a function that reports whether the node may have been within a batch of entries since. The view changes
+// a moment before the log publishes that batch's records. A read by key must then retry, in any topic.
+func (r *simReader) watchApplying() (hasApplied func() bool) {
+	if r.engine == nil {
+		return func() bool { return true }
+	}
+	applied := r.engine.Applied()
+	wasApplying := r.engine.IsApplying()
+	return func() bool { return wasApplying || r.engine.IsApplying() || r.engine.Applied() != applied }
 }
 
 // try makes a call, and then runs check with mu held. If the call fails, the node must have a reason.
 func (r *simReader) try(call func() error, check func()) bool {
 	view, isBehind := r.c.View(), r.n.isBehind()
-	isApplying := r.isApplying() // after the view: a batch that has shown it is either still running, or complete
+	hasApplied := r.watchApplying()
 	err := call()
-	isBehind = isBehind || err != nil && (r.n.isBehind() || view != r.c.View())
+	isBehind = isBehind || err != nil && (r.n.isBehind() || view != r.c.View() || hasApplied())
 	hasRestarted := r.engine == nil || r.engine != r.n.engine()
 	if hasRestarted {
 		r.since = 0
@@ -89,7 +94,7 @@ func (r *simReader) try(call func() error, check func()) bool {
 		return r.found == nil
 	case errors.As(err, new(*commitlog.OutOfRangeError)):
 		r.fail(ruleReadable, "%v", err)
-	case errors.As(err, new(*pack.BucketError)), errors.Is(err, catalog.ErrRestoring) && (isBehind || r.want.deleted != nil || isApplying && r.want.whole.hasLostRecords()):
+	case errors.As(err, new(*pack.BucketError)), errors.Is(err, catalog.ErrRestoring) && (isBehind || r.want.deleted != nil):
 		r.counts.Behind++
 	case errors.As(err, new(*commitlog.CorruptError)) && len(r.packs.harmed[r.n.id]) > 0:
 	case !hasRestarted && !r.n.faulty.Load():
