@@ -25,13 +25,20 @@ func (r *Replica) Submit(b Batch) (*PendingBatch, error) { return r.submitter.Su
 func (r *Replica) newSubmitter() *admit.Submitter {
 	return admit.New(admit.Config{
 		Leader:        r.leaderForBatches,
-		HasAppliedLog: func() bool { return r.View().IsLeader },
+		HasAppliedLog: r.hasAppliedLog,
 		Stamp:         func() int64 { return r.clock.Read().Stamp.UnixNano() },
 		GrowthError:   func(topic string, perRecord int) error { return &GrowthError{Topic: topic, PerRecord: perRecord} },
 		LeftOutError:  func(cursor record.Consumer, why string) error { return &LeftOutError{Cursor: cursor, Why: why} },
 		Transaction:   r.transactionOf,
 		Catalog:       r.topics, Consumers: r.consumers, Reserve: r.reserve, Logger: r.logger, Registerer: r.cfg.Registerer,
 	})
+}
+
+// hasAppliedLog implements admit.Config.HasAppliedLog. It does not ask the View, which lags: that may still show the node's
+// previous term as leader, or not yet the current one.
+func (r *Replica) hasAppliedLog() bool {
+	e := r.engine.Load()
+	return e != nil && e.isLeaderIn(e.leaderTerm.Load())
 }
 
 // leaderForBatches implements admit.Config.Leader.

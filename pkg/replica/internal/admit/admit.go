@@ -31,8 +31,7 @@ type Config struct {
 	// Leader returns the current run of Raft if it leads and is not giving up leadership. Otherwise its error says why not.
 	Leader func() (Leader, error)
 	// HasAppliedLog reports whether this node leads and has applied the entries of all earlier leaders. Until then the
-	// catalog may lack acknowledged records. A pass that would decide wrongly without them returns batcher.ErrDraining,
-	// and the proxy retries.
+	// catalog may lack acknowledged records and settings.
 	HasAppliedLog func() bool
 	// Transaction returns the newest transaction of a transactional id, or the zero value.
 	Transaction func(id string) record.Transaction
@@ -125,9 +124,6 @@ func (s *Submitter) submit(b batcher.Batch, keyRetries int) (*batcher.PendingBat
 	if err != nil {
 		return nil, err
 	}
-	if err := s.checkConditions(&b); err != nil {
-		return nil, err
-	}
 	if err := s.brakeKeys(&b); err != nil {
 		return nil, err
 	}
@@ -136,9 +132,7 @@ func (s *Submitter) submit(b batcher.Batch, keyRetries int) (*batcher.PendingBat
 	if err := s.resolveTokens(&b); err != nil {
 		return nil, err
 	}
-	if err := s.guardKeys(&b, keyRetries); err != nil {
-		return nil, err
-	}
+	s.guardKeys(&b, keyRetries)
 
 	// 3. Give the records their final form. No topic begins to become append-only until the batch is queued.
 	s.earlyWriters.mu.RLock()
@@ -152,9 +146,7 @@ func (s *Submitter) submit(b batcher.Batch, keyRetries int) (*batcher.PendingBat
 		return nil, err
 	}
 	b.Spread(s.cfg.Catalog)
-	if err := s.copyTombstones(&b); err != nil {
-		return nil, err
-	}
+	s.copyTombstones(&b)
 	b.Compress(s.framesOf)
 
 	// Between two measurements of the disk, fast producers could otherwise use up the whole reserve.
@@ -168,6 +160,11 @@ func (s *Submitter) checkNode(b *batcher.Batch) (Leader, error) {
 	leader, err := s.cfg.Leader()
 	if err != nil {
 		return nil, err
+	}
+	// The passes go by the topics' settings and keys, and the rest of the log may change both. By an old count of partitions,
+	// for example, a key would go to the wrong one. The server waits for a new leader, and a proxy retries.
+	if !b.HasOnlyMarks() && !s.cfg.HasAppliedLog() {
+		return nil, batcher.ErrDraining
 	}
 	*b, err = leader.Gate(*b)
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/batcher"
 	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/machine"
 	"github.com/logd-io/logd/pkg/replica/pack"
 )
 
@@ -65,7 +66,7 @@ func TestConsumersMayUseTheReserve(t *testing.T) {
 	require.ErrorIs(t, n.refusal(batchOf(output)), n.spaceErr, "a `done` token does not let records use the reserve")
 }
 
-func TestANewLeaderDelaysOnlyWhatNeedsItsWholeLog(t *testing.T) {
+func TestANewLeaderTakesNoRecordsBeforeItHasAppliedItsLog(t *testing.T) {
 	n := newNode(t)
 	n.create("wide", record.TopicConfig{Keys: record.KeysNewest, Partitions: 2})
 	n.isApplyingLog = true
@@ -78,14 +79,13 @@ func TestANewLeaderDelaysOnlyWhatNeedsItsWholeLog(t *testing.T) {
 	redrive.Done = &record.Mark{Consumer: record.Consumer{Topic: "state" + record.DeadSuffix, Name: record.RedriveCursor("q")}, Epoch: 1, Offset: 1}
 	for name, p := range map[string]record.Part{
 		"a condition on an erasure": notErased, "finishing a unique job": finish, "a redrive": redrive,
-		"a deletion in a whole topic": deletion("wide", "k"),
+		"a deletion in a whole topic": deletion("wide", "k"), "a topic that may have grown": write("state", "k", "v"),
+		"a topic that it has yet to learn of": write("new", "k", "v"), "Kafka's batch": fromKafka(write("plain", "k", "v")),
 	} {
 		require.ErrorIs(t, n.refusal(batchOf(p)), batcher.ErrDraining, name)
 	}
 
-	absent := write("state", "k", "v")
-	absent.If = &record.KeyCondition{Expect: record.ExpectAbsent}
-	n.admitted(batchOf(absent, deletion("state", "other"), write("wide", "k", "v")))
+	n.admitted(batcher.Batch{Marks: []record.Mark{*cursorToken()}}) // the state machine alone judges it
 }
 
 func TestATokenThatNeedsTheBucketRefusesOnlyItsGroup(t *testing.T) {
@@ -162,6 +162,14 @@ func TestKafkasGroupsAreRefusedOneByOne(t *testing.T) {
 	require.NoError(t, got.Refusal(1))
 	require.ErrorAs(t, got.Refusal(2), new(*batcher.OverloadedError), "it fits at a retry")
 	require.NoError(t, got.Refusal(3))
+}
+
+func TestADeletionIsRefusedWhileItsCopiesCannotBeFound(t *testing.T) {
+	n := newNode(t)
+	n.create("wide", record.TopicConfig{Partitions: 2}) // it may get keys before the batch is applied
+	got := n.admitted(batchOf(write("wide", "k", "v"), deletion("wide", "k")))
+	require.NoError(t, got.Refusal(0))
+	require.Equal(t, &batcher.TopicError{Topic: "wide", Verdict: machine.NoKeys, Part: 1}, got.Refusal(1))
 }
 
 func TestATombstoneIsCopiedToTheOtherPartitionsWithItsKey(t *testing.T) {

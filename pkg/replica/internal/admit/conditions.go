@@ -8,26 +8,6 @@ import (
 	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
-// checkConditions refuses a batch with a condition that this leader cannot judge yet. The batcher looks the keys up.
-func (s *Submitter) checkConditions(b *batcher.Batch) error {
-	for i := range b.Parts {
-		p := &b.Parts[i]
-		if p.If == nil || s.cfg.HasAppliedLog() {
-			continue
-		}
-		if p.If.NotErased {
-			// The rest of the log may have an erasure of the key. A lookup would miss it, and the write would store
-			// the erased value again.
-			return batcher.ErrDraining
-		}
-		if s.cfg.Catalog.Format() < entry.Format5 && !p.HasPartitionName() && s.cfg.Catalog.Partitions(p.Topic) > 1 {
-			// The rest of the log may have the switch to format 5, and the client would not retry after PARTITIONED.
-			return batcher.ErrDraining
-		}
-	}
-	return nil
-}
-
 // widenConditions makes "absent" and "present" on a bare name cover all partitions, from format 5 on. It does so even if the
 // topic has one partition, since a growth may overtake the batch. An offset covers them only if its client has said in which
 // partition it counts.

@@ -33,7 +33,7 @@ type guardedGroup struct {
 
 // guardKeys watches, replaces or refuses the groups that could undo a later change of their key. It needs the tokens
 // as resolveTokens leaves them.
-func (s *Submitter) guardKeys(b *batcher.Batch, retries int) error {
+func (s *Submitter) guardKeys(b *batcher.Batch, retries int) {
 	for at, parts := range record.Groups(b.Parts) {
 		done := parts[0].Done
 		if done == nil || done.Action != record.Done {
@@ -48,9 +48,6 @@ func (s *Submitter) guardKeys(b *batcher.Batch, retries int) error {
 		default:
 			continue
 		}
-		if !s.cfg.HasAppliedLog() {
-			return batcher.ErrDraining // the rest of the log may have the job, or the key's newest record
-		}
 		client := batcher.Batch{Creator: b.Creator, Principal: b.Principal, ReadsLocations: b.ReadsLocations}
 		g := &guardedGroup{s: s, client: client, parts: parts, retries: retries}
 		if err := guard(g); err != nil {
@@ -60,7 +57,6 @@ func (s *Submitter) guardKeys(b *batcher.Batch, retries int) error {
 			b.Watch(*g.watched)
 		}
 	}
-	return nil
 }
 
 // watch lets the group pass unless its key gets a record at the position since, or later. In that case the leader

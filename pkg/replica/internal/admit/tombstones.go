@@ -10,6 +10,7 @@ import (
 	"github.com/logd-io/logd/pkg/replica/batcher"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
 // A key can have records in several partitions: the topic has grown, or a client has chosen the partition itself. A
@@ -24,12 +25,9 @@ const (
 )
 
 // copyTombstones extends each deletion in a whole topic to the other partitions that have its key, or refuses its group.
-func (s *Submitter) copyTombstones(b *batcher.Batch) error {
+func (s *Submitter) copyTombstones(b *batcher.Batch) {
 	if !slices.ContainsFunc(b.Parts, isSpreadDeletion) {
-		return nil
-	}
-	if !s.cfg.HasAppliedLog() {
-		return batcher.ErrDraining // the rest of the log may have the key in further partitions
+		return
 	}
 	for from, group := range record.Groups(b.Parts) {
 		copies, err := s.copiesOf(b.Parts, from, from+len(group))
@@ -44,7 +42,6 @@ func (s *Submitter) copyTombstones(b *batcher.Batch) error {
 		}
 		b.Echoes = append(b.Echoes, copies...)
 	}
-	return nil
 }
 
 // isSpreadDeletion reports whether a part deletes a key in a whole topic with several partitions. A client's deletion
@@ -65,7 +62,8 @@ func (s *Submitter) copiesOf(parts []record.Part, from, to int) (copies []entry.
 		count := int(p.Spread.Partitions)
 		holders, err := s.cfg.Catalog.PartitionsWithKey(p.Topic, key, record.PartitionOfKey(key, count))
 		if errors.Is(err, catalog.ErrNoKeys) {
-			continue // the state machine refuses the deletion
+			// The state machine would accept the deletion without its copies, if the topic got keys in the meantime.
+			return nil, &batcher.TopicError{Topic: p.Topic, Verdict: machine.NoKeys, Part: i}
 		}
 		if err != nil {
 			return nil, &batcher.LookupError{Topic: p.Topic, Cause: err}
