@@ -367,6 +367,7 @@ func (c *cluster) produce(p [16]byte, seq uint64, msgs ...string) replica.Result
 		if !errors.As(err, &notLeader) && !errors.Is(err, replica.ErrOutcomeUnknown) && !errors.Is(err, replica.ErrDraining) {
 			require.NoError(c.t, err)
 		}
+		time.Sleep(time.Millisecond) // virtual time stands still while a goroutine runs, and the next leader may need some
 	}
 }
 

@@ -56,6 +56,7 @@ func TestAQueuedResendDoesNotOutliveItsTerm(t *testing.T) {
 		c.eventually(func() bool { return to.r.TakeOver(from.r) }, "%s leads", to.id)
 	}
 	lead(l, other)
+	c.eventually(func() bool { return other.r.View().IsLeader }, "%s has applied its log, so it takes records", other.id)
 	var last *replica.PendingBatch
 	for i := range 4096 {
 		b := sequenced(0, 0, 0, "other")
