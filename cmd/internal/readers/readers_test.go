@@ -86,7 +86,9 @@ func TestAllReaders(t *testing.T) {
 	tb := loadTable(t)
 	for _, p := range []place{inLog, inPack, inBucket} {
 		t.Run(string(p), func(t *testing.T) {
-			t.Parallel()
+			if !testutil.Race { // the detector makes three clusters too slow to keep their leaders on a small machine
+				t.Parallel()
+			}
 			testPlace(t, tb, p)
 		})
 	}

@@ -92,6 +92,9 @@ func startSite(t *testing.T, p place) *site {
 	}
 	s.Cluster = clustertest.Start(t, func(o *devcluster.Options) {
 		o.Kafka = []string{"127.0.0.1:0"}
+		if testutil.Race { // the large record then delays heartbeats for seconds, and the test retries no write after a failover
+			o.Heartbeat = 5 * time.Second
+		}
 		o.Disks = map[string]vfs.FS{"node1": s.disk, "node2": s.disk, "node3": s.disk}
 		o.Configure = func(n *config.Node) {
 			n.Ports.RPC, n.Ports.Gossip, n.Ports.Admin = testutil.NodePorts(t) // a node restarts
