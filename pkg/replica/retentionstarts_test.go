@@ -1,6 +1,7 @@
 package replica_test
 
 import (
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -126,10 +127,32 @@ func TestARaisedLimitKeepsTheRecordsThatWaited(t *testing.T) {
 		r := c.leader().r
 		r.Retain(replica.Retain{})
 		require.NoError(t, r.UpdateTopic(t.Context(), "read", record.TopicConfig{}, record.SetsRetainAge|record.SetsRetainSize))
+		require.Equal(t, start, c.reportStart("read"), "a new reader skips nothing, even before the next round")
 		time.Sleep(2 * time.Second)
-		require.Equal(t, start, c.reportStart("read"), "a new reader skips nothing")
+		require.Equal(t, start, c.reportStart("read"))
 		time.Sleep(startEnded)
 		require.Equal(t, start, c.lowestOffset("read"))
+	})
+}
+
+func TestAReaderSkipsNothingThatAReloadedBlockKeeps(t *testing.T) {
+	t.Parallel()
+	sized := record.TopicConfig{RetainSize: 105 << 10}
+	var isReloaded atomic.Bool
+	outdated := func() map[string]record.TopicConfig {
+		if !isReloaded.Load() {
+			return nil
+		}
+		return map[string]record.TopicConfig{"read": sized}
+	}
+	withSizes(t, 1, func(c *replica.Config) { c.OutdatedTopics = outdated }, func(t *testing.T, c sizedCluster) {
+		c.create("read", sized)
+		start := c.reportStart("read")
+		c.fill("read", 200)
+		time.Sleep(10 * time.Second)
+		require.Greater(t, c.reportStart("read"), start)
+		isReloaded.Store(true)
+		require.Equal(t, start, c.reportStart("read"))
 	})
 }
 

@@ -56,7 +56,7 @@ func (a *ageCuts) round(ctx context.Context, b basis, now clock.Time, blocked []
 			plan.Cuts = append(plan.Cuts, entry.Cut{Topic: t.ID, Floor: floor, Config: t.Config})
 		}
 	}
-	plan.Cuts, a.waiting = a.starts.admitAll(byAgeCuts, plan.Cuts)
+	plan.Cuts, a.waiting = a.starts.admitAll(byAgeCuts, b.limits, plan.Cuts)
 	for cuts := range slices.Chunk(plan.Cuts, entry.MaxCuts) {
 		if err := a.commitCuts(ctx, b, &plan, cuts, outdated); err != nil {
 			a.cfg.Logger.Debug("the leader could not raise the floors of topics", "err", err)

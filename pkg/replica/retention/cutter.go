@@ -73,7 +73,7 @@ func (c *cutter) round(ctx context.Context, b basis, now clock.Time) (isComplete
 	plan, outdated := c.plan(ctx, basis{b.term, limits}, now)
 	// The ids of the waiting partitions are not needed here. The next round plans each partition again that had a cut
 	// in this plan, whether or not that cut was admitted.
-	plan.Cuts, _ = c.starts.admitAll(byCutter, plan.Cuts)
+	plan.Cuts, _ = c.starts.admitAll(byCutter, b.limits, plan.Cuts)
 	c.nextAt = time.Now().Add(min(planPauses*time.Since(began), maxPlanPause))
 	switch {
 	case plan.Err == nil, ctx.Err() != nil, errors.Is(plan.Err, errMoved):

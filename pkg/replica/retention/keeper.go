@@ -253,7 +253,7 @@ func (k *keeper) admit(s *keepSurvey, offset record.Offset) (record.Offset, erro
 	if err != nil {
 		return 0, err
 	}
-	floor := k.starts.admit(byKeeper, entry.Cut{Topic: t.ID, Floor: to.Position, Config: t.Config})
+	floor := k.starts.admit(byKeeper, k.agreedLimits(), entry.Cut{Topic: t.ID, Floor: to.Position, Config: t.Config})
 	k.isWaiting = floor < to.Position
 	switch {
 	case !k.isWaiting:

@@ -19,7 +19,7 @@ const (
 // admitAll calls admit for each of a mechanism's cuts, and forgets that mechanism's decisions for all other partitions.
 // It returns the cuts that may be proposed now, lowered where a reader needs that, and the ids of the partitions whose
 // floors wait. The mechanism must decide on those partitions again in its next round.
-func (s *starts) admitAll(by mechanism, cuts []entry.Cut) (admitted []entry.Cut, waiting []uint64) {
+func (s *starts) admitAll(by mechanism, limits Limits, cuts []entry.Cut) (admitted []entry.Cut, waiting []uint64) {
 	highest := make(map[uint64]record.Position, len(cuts)) // dead letters may have a cut for their age and one for the cluster's size
 	for _, cut := range cuts {
 		highest[cut.Topic] = max(highest[cut.Topic], cut.Floor)
@@ -31,7 +31,7 @@ func (s *starts) admitAll(by mechanism, cuts []entry.Cut) (admitted []entry.Cut,
 		if cut.Floor < highest[cut.Topic] {
 			continue
 		}
-		floor := s.admit(by, cut)
+		floor := s.admit(by, limits, cut)
 		if floor < cut.Floor {
 			waiting = append(waiting, cut.Topic)
 		}
@@ -43,15 +43,15 @@ func (s *starts) admitAll(by mechanism, cuts []entry.Cut) (admitted []entry.Cut,
 	return admitted, waiting
 }
 
-// admit notes the floor that a mechanism has decided for one partition, and returns how far the floor may rise now. It
-// returns 0 if the floor must stay where it is.
+// admit notes the floor that a mechanism has decided for one partition under the cluster's limits, and returns how far the
+// floor may rise now. It returns 0 if the floor must stay where it is.
 //
 // For example, the floor is 100, the cut asks for 150, and a reader was told to start at 120. The result is 120. But if
 // the records from 120 to 150 exceed the partition's share of the waiting bytes, the floor rises until the rest fits.
 //
 // No floor passes an open record either (T6). The state machine would stop there too, but a checked cut must not go further
 // than its check, and a transaction may end between the two.
-func (s *starts) admit(by mechanism, cut entry.Cut) record.Position {
+func (s *starts) admit(by mechanism, limits Limits, cut entry.Cut) record.Position {
 	if t, err := s.catalog.FindID(cut.Topic); err == nil && cut.Floor > t.StablePosition() {
 		cut.Floor = t.StablePosition()
 		if cut.Floor <= t.Floor {
@@ -60,7 +60,7 @@ func (s *starts) admit(by mechanism, cut entry.Cut) record.Position {
 	}
 	s.mu.Lock()
 	last := s.decided[by][cut.Topic]
-	s.decided[by][cut.Topic] = decision{Cut: cut}
+	s.decided[by][cut.Topic] = decision{Cut: cut, limits: limits, admitted: cut.Floor}
 	reported := cut.Floor
 	if reports := s.reports[cut.Topic]; len(reports) > 0 {
 		reported = reports[0].position
@@ -71,7 +71,7 @@ func (s *starts) admit(by mechanism, cut entry.Cut) record.Position {
 		return cut.Floor
 	}
 	t, err := s.catalog.FindID(cut.Topic)
-	d := decision{Cut: cut, waitsAt: max(reported, t.Floor), waitingBytes: last.waitingBytes}
+	d := decision{Cut: cut, limits: limits, admitted: last.admitted, waitsAt: max(reported, t.Floor), waitingBytes: last.waitingBytes}
 	if err != nil || d.waitsAt >= min(cut.Floor, t.PositionAfter) {
 		return cut.Floor
 	}
@@ -90,6 +90,7 @@ func (s *starts) admit(by mechanism, cut entry.Cut) record.Position {
 			floor = min(max(within, floor), cut.Floor)
 		}
 	}
+	d.admitted = floor
 	s.mu.Lock()
 	s.decided[by][cut.Topic] = d
 	s.mu.Unlock()

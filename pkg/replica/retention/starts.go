@@ -58,6 +58,9 @@ type reportedStart struct {
 // decision is a floor that retention has decided for a partition.
 type decision struct {
 	entry.Cut
+	limits   Limits          // the cluster's limits when it was decided
+	admitted record.Position // how far the floor may be rising now; Cut.Floor unless records wait
+
 	// The records from waitsAt up to Cut.Floor wait for readers, and waitingBytes is their size. Both are 0 if no
 	// record waits.
 	waitsAt      record.Position
@@ -85,7 +88,7 @@ func (e *Enforcer) ReportStart(id uint64) (record.Position, error) {
 	start := t.Floor
 	for _, decided := range s.decided {
 		if d, ok := decided[id]; ok && d.Config == t.Config {
-			start = max(start, d.Floor)
+			start = max(start, e.floorToReport(&t, d))
 		}
 	}
 	if floor := s.ageFloors[t.FloorKey().Age]; floor > start && followsFloorOfAge(s.catalog, &t) {
@@ -94,6 +97,18 @@ func (e *Enforcer) ReportStart(id uint64) (record.Position, error) {
 	start = max(min(start, t.PositionAfter), t.Floor)
 	s.note(id, start)
 	return start, nil
+}
+
+// floorToReport returns the floor that a report names for a decision. If a reload has changed the limits since, the next round
+// may keep the records that wait. A reader must not skip those, so it skips only the records whose deletion may be in flight.
+func (e *Enforcer) floorToReport(t *catalog.Topic, d decision) record.Position {
+	if d.admitted == d.Floor { // the usual case, which needs no look at the limits
+		return d.Floor
+	}
+	if _, isOutdated := e.cfg.Outdated()[t.Name]; isOutdated || d.limits != e.agreedLimits() {
+		return d.admitted
+	}
+	return d.Floor
 }
 
 func (s *starts) step() int64 { return int64(time.Since(s.epoch) / reportStep) }
