@@ -97,7 +97,7 @@ func (w *world) move(name string, t *topic, q *queue, chosen []*job, delay time.
 // isMovable follows the table in "Move a job". The model does not know why a tracked job is ready.
 func (j *job) isMovable() (may, must bool) {
 	if j.state == logv1.JobState_JOB_STATE_READY {
-		return j.deliveries == 0, !j.isTracked || j.priority > 0 && j.deliveries == 0
+		return j.deliveries == 0, !j.isTracked || j.priority > 0 && j.deliveries == 0 && !j.wasReleased
 	}
 	must = j.isDead() || j.state == logv1.JobState_JOB_STATE_SCHEDULED
 	return must, must

@@ -162,6 +162,7 @@ func (w *world) finish(t *topic, q *queue, j *job, receipt string, o outcome, de
 			j.order(acked)
 		case o == release:
 			j.deliveries--
+			j.wasReleased = true
 		case o == giveUp:
 			j.isGivenUp = true
 		}

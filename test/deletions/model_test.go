@@ -113,6 +113,7 @@ type job struct {
 	deliveries  int
 	deliveredAt int // the step of the last delivery, or 0
 	isGivenUp   bool
+	wasReleased bool
 	diedAt      time.Time // zero unless it is dead
 	letter      *letter   // nil unless it is dead
 	dueAt       time.Time

@@ -138,12 +138,12 @@ func (w *world) redrive(t *topic, q *queue) {
 		if l := sent.letter; l.queue != q.name || l.isRedriven || l.settledIn == q || sent.isErased {
 			w.violation("repeated", "queue %s has got %s\nthe letter of %s", q.name, describeRecord(letters, sent), describeRecord(t, l.original))
 		}
-		w.checkUnchangedKey(t, sent.letter)
 		sent.letter.isRedriven = true
 		if !isAppended {
 			w.noteRedriveInPlace(q, sent.letter)
 			return
 		}
+		w.checkUnchangedKey(t, sent.letter)
 		q.drop(letterRedriven, func(j *job) bool { return j.letter == sent.letter })
 		t.append(&item{
 			batch: t.next(), key: sent.key, value: sent.value, nulls: sent.nulls, copyOf: sent,
@@ -152,7 +152,8 @@ func (w *world) redrive(t *topic, q *queue) {
 	})
 }
 
-// noteRedriveInPlace follows a redrive that has run a dead job again, since its letter would replace a newer value of its key.
+// noteRedriveInPlace follows a redrive that has run a dead job again, since its letter would undo a later change of its key.
+// That appends nothing, so a deleted key stays deleted; checkKey sees to that.
 func (w *world) noteRedriveInPlace(q *queue, l *letter) {
 	j := q.jobs[l.original.offset]
 	if j == nil || j.letter != l {
