@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/replica/catalog"
 	"github.com/logd-io/logd/pkg/replica/entry"
@@ -80,7 +81,7 @@ func TestLookupsWaitWhileThePacksAreAheadOfTheLog(t *testing.T) {
 		"the node stops":    {end: func(s *store, _ func()) { s.Close() }, want: catalog.ErrRestoring},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			testutil.Bubble(t, func(t *testing.T) {
 				s := openStore(t, record.TopicConfig{Keys: record.KeysHistory, Partitions: 2})
 				s.putOneIn(1)
 				written, idle := s.partition(0), s.partition(1)
