@@ -87,11 +87,31 @@ func (f *fullCluster) requireResumed() {
 	f.written.requireOn(f.cluster, "keep", 0)
 }
 
-func (f *fullCluster) takeLastBytes() {
+// withSmallBallast returns the ids of the nodes that have given up a part of their ballast.
+func (f *fullCluster) withSmallBallast() (ids []string) {
 	for _, n := range f.up() {
 		ballast, err := n.fs.Stat("data/ballast")
 		require.NoError(f.t, err)
-		require.EqualValues(f.t, diskSegment, ballast.Size, "ordinary packing leaves the ballast whole")
+		if ballast.Size != diskSegment {
+			ids = append(ids, n.id)
+		}
+	}
+	return ids
+}
+
+// takeLastBytes fills each disk as another program would, while the node has its whole ballast.
+//
+// The leader plans with its own space and that of a majority. So a single follower that removes its segments a round later than
+// the others may fill up, and pay for a checkpoint with its ballast. It takes that space back after a minute.
+func (f *fullCluster) takeLastBytes() {
+	if small := f.withSmallBallast(); len(small) > 0 {
+		require.NotContains(f.t, small, f.leader().id, "ordinary packing leaves the leader's ballast whole")
+		require.Len(f.t, small, 1, "ordinary packing leaves the ballast of a majority whole")
+		f.t.Logf("%s has used its ballast", small[0])
+		time.Sleep(time.Minute)
+		require.Empty(f.t, f.withSmallBallast(), "a follower takes its ballast back")
+	}
+	for _, n := range f.up() {
 		f.setFree(n, 0)
 	}
 }
