@@ -60,8 +60,8 @@ linters:
         no-standard-log:
           list-mode: lax
           files:
-            - "!**/pkg/membership/**" # serf and memberlist accept no other logger
-            - "!**/pkg/telemetry/**" # net/http's ErrorLog
+            - "!**/internal/cluster/membership/**" # serf and memberlist accept no other logger
+            - "!**/internal/process/telemetry/**" # net/http's ErrorLog
             - "!**/test/bench/**" # other logs write to it
             - "!$test"
           deny:
@@ -69,17 +69,16 @@ linters:
         raft-behind-replica:
           list-mode: lax
           files:
-            - "!**/pkg/replica/**"
-            - "!**/pkg/raftstore/**"
-            - "!**/pkg/autopilot/**"
+            - "!**/internal/replica/**"
+            - "!**/internal/node/autopilot/**"
             - "!**/test/crash/**" # it calls raftstore
             - "!**/test/bench/**" # it measures other stores of Raft
           deny:
-            - { pkg: github.com/hashicorp/raft, desc: "raft's types stay in replica, raftstore and autopilot" }
+            - { pkg: github.com/hashicorp/raft, desc: "raft's types stay in replica and autopilot" }
         serf-behind-membership:
           list-mode: lax
           files:
-            - "!**/pkg/membership/**"
+            - "!**/internal/cluster/membership/**"
           deny:
             - { pkg: github.com/hashicorp/serf, desc: "serf's types stay in membership" }
             - { pkg: github.com/hashicorp/memberlist, desc: "memberlist's types stay in membership" }
@@ -89,13 +88,15 @@ linters:
             - "!$test"
             - "!**/pkg/apierr/**"
             - "!**/pkg/api/**"
-            - "!**/pkg/server/**"
-            - "!**/internal/rpc/rpcserver/**" # it implements the protocol
+            - "!**/internal/wire/node/**"
+            - "!**/internal/node/server/**"
+            - "!**/internal/base/rpc/rpcserver/**" # it implements the protocol
             # A proxy may receive a transport's status, which has no reason.
             - "!**/pkg/proxy/**"
-            - "!**/internal/rpc/kafkaerr/**"
+            - "!**/internal/proxy/**"
+            - "!**/internal/wire/kafkaerr/**"
             # telemetry uses the code only to count and log calls.
-            - "!**/pkg/telemetry/**"
+            - "!**/internal/process/telemetry/**"
             - "!**/test/**"
             - "!**/testutil/**"
           deny:
@@ -117,9 +118,9 @@ linters:
         - { pattern: "^print(ln)?$", msg: "write to the writer you were given" }
         - { pattern: "^time\\.(Sleep|After|Tick)$", msg: "wait on an event; a deadline is a context or a stopped timer" }
         - { pattern: "^synctest\\.Test$", msg: "call testutil.Bubble, which keeps the race detector from crashing" }
-        - { pattern: "^time\\.Parse(Duration|InLocation)?$", msg: "parse users' input with internal/syntax" }
-        - { pattern: "^flag\\.(FlagSet\\.)?Duration(Var)?$", msg: "parse users' input with internal/syntax" }
-        - { pattern: "^(os\\.ReadFile|tls\\.LoadX509KeyPair)$", msg: "give the file a size limit with internal/files" }
+        - { pattern: "^time\\.Parse(Duration|InLocation)?$", msg: "parse users' input with internal/base/syntax" }
+        - { pattern: "^flag\\.(FlagSet\\.)?Duration(Var)?$", msg: "parse users' input with internal/base/syntax" }
+        - { pattern: "^(os\\.ReadFile|tls\\.LoadX509KeyPair)$", msg: "give the file a size limit with internal/base/files" }
 
   exclusions:
     generated: strict
@@ -130,8 +131,8 @@ linters:
       - { path: "^test/", linters: [forbidigo], text: "os\\.Exit|fmt\\.Print|`print|time\\." }
       - { path: "^(cmd/(logd|logproxy)|examples|tools)/", linters: [forbidigo], text: "os\\.Exit|fmt\\.Print" }
       # The rules for input apply to the code that takes it from users.
-      - { path-except: "^(cmd|config|internal/(cli|recordjson)|pkg/proxy/httpdoor)/", linters: [forbidigo], text: "with internal/syntax" }
-      - { path: "_test\\.go$|test(util)?/|^(examples|tools)/", linters: [forbidigo], text: "with internal/(syntax|files)" }
+      - { path-except: "^(cmd|config|internal/clients/cli|internal/wire/recordjson|internal/proxy/protocols/httpdoor)/", linters: [forbidigo], text: "with internal/base/syntax" }
+      - { path: "_test\\.go$|test(util)?/|^(examples|tools)/", linters: [forbidigo], text: "with internal/base/(syntax|files)" }
       # A deferred Close loses no data: the file is only read, or already synced.
       - { linters: [errcheck], source: "^\\s*defer .*\\.Close\\(\\)" }
       # A test need not check Close after it has only read.

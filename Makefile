@@ -4,7 +4,7 @@
 GO      ?= go
 # The version is the commit's tag, or else a number with the commit, such as v0.5.0+1a2b3c4d.
 GIT     := $(if $(wildcard .git),$(shell git describe --tags --always --dirty 2>/dev/null))
-VERSION ?= $(shell sh internal/version/version.sh)
+VERSION ?= $(shell sh internal/process/version/version.sh)
 REVISION = $(or $(if $(GIT),$(shell git rev-parse HEAD)),unknown)
 PKG     ?= ./...
 
@@ -54,7 +54,7 @@ PLANTED      ?=
 KAFKA_PYTHON ?= python3
 # OLD is the release that make upgrade starts from: the latest tag, or RELEASED if there is
 # no tag. docs/ops/upgrade.md gives the commit of each release, so the numbers need no tags.
-RELEASED := v0.4.0
+RELEASED := v0.5.0
 OLD      ?= $(or $(shell git describe --tags --abbrev=0 2>/dev/null),$(RELEASED))
 OLD_BIN  := $(BIN)/old
 # BRIDGE is the last release that serves formats 1 and 2. Their rolling upgrade passes through it. It is also the last
@@ -90,7 +90,7 @@ images: build ## build the docker images logd:dev, with both programs, and logd-
 # The tag v1.2.3 gives version 1.2.3. An untagged commit sorts between the releases
 # around it. The same commit always gives identical packages.
 DEB_ARCH    ?= $(shell $(GO) env GOARCH)
-DEB_VERSION ?= $(shell sh internal/version/version.sh deb '$(VERSION)' '$(DEB_DATE)')
+DEB_VERSION ?= $(shell sh internal/process/version/version.sh deb '$(VERSION)' '$(DEB_DATE)')
 DEB_EPOCH   := $(or $(if $(GIT),$(shell git log -1 --format=%ct)),1)
 DEB_DATE     = $(shell date -u -d @$(DEB_EPOCH) +%Y%m%d%H%M%S)
 deb: build $(TOOLS)/deb.stamp ## build the Debian packages bin/deb/logd_*.deb and logproxy_*.deb (DEB_VERSION)
@@ -138,12 +138,12 @@ TEST = $(CACHED_TEST) -count 1
 SYSTEM_TEST = LOGD_TEST_TOOLS=$(TOOLS) $(TEST) -v -tags grpcnotrace,system -p 1
 
 # The longest packages come first, so that none runs alone at the end.
-LONGEST = $(if $(filter ./...,$(PKG)),./pkg/replica ./pkg/replica/internal/sim ./pkg/proxy/produce ./pkg/commitlog ./pkg/devcluster ./test/kafka)
+LONGEST = $(if $(filter ./...,$(PKG)),./internal/replica ./internal/replica/sim ./internal/proxy/calls/produce ./pkg/commitlog ./pkg/devcluster ./test/kafka)
 # The packages whose tests start the programs.
 E2E = /test/(e2e|soak)$$
 
 # The packages whose tests start clusters, and take longest.
-SLOW = /test/|/pkg/replica$$|/internal/sim$$|/pkg/devcluster|/pkg/agent$$|/pkg/mirror$$|/cmd/logd$$
+SLOW = /test/|/internal/replica$$|/replica/sim$$|/pkg/devcluster|/pkg/agent$$|/pkg/mirror$$|/cmd/logd$$
 check: ## build, vet and test the quick packages, in under two minutes
 	$(GO) build ./...
 	$(GO) vet ./...
@@ -175,15 +175,15 @@ test-race: TEST_TIMEOUT = 120m
 test-race: ## run all but the end-to-end tests with the race detector, which needs gcc (PKG, TEST_FLAGS)
 	CGO_ENABLED=1 $(TEST) -race -p $(or $(TEST_P),3) -parallel 4 $(TEST_FLAGS) $(if $(LONGEST),$(LONGEST) $$($(GO) list ./... | grep -Ev '$(E2E)'),$(PKG))
 
-# The concurrent packages that records pass through. The simulation stands in for pkg/replica, whose own tests take far longer.
-CONCURRENT = $(addprefix ./pkg/replica/,internal/sim batcher catalog coordinator dispatch pack raftnet) \
-	$(addprefix ./pkg/proxy/,consume produce consumer control session internal/kafka) \
-	./pkg/commitlog ./pkg/raftstore ./pkg/server/internal/produce ./internal/rpc/rpcserver ./internal/limits/membudget
+# The concurrent packages that records pass through. The simulation stands in for internal/replica, whose own tests take far longer.
+CONCURRENT = $(addprefix ./internal/replica/,sim leader/batcher leader/coordinator leader/dispatch store/catalog store/pack consensus/raftnet consensus/raftstore) \
+	$(addprefix ./internal/proxy/,calls/consume calls/produce calls/consumer calls/session routing/control protocols/kafka) \
+	./pkg/commitlog ./internal/node/server/produce ./internal/base/rpc/rpcserver ./internal/base/limits/membudget
 test-race-short: ## run the short tests of the data path with the race detector (TEST_FLAGS)
 	CGO_ENABLED=1 $(TEST) -race -short -p $(or $(TEST_P),3) -parallel 4 $(TEST_FLAGS) $(CONCURRENT)
 
 # The tests of other packages that -short skips or shrinks.
-SHORTENED = -run '^Test(UDPBlocked|ThreeNodesStartedAtOnceFormOneCluster|ManySimultaneousHandshakesSucceed)$$' ./pkg/membership ./pkg/agent ./pkg/proxy
+SHORTENED = -run '^Test(UDPBlocked|ThreeNodesStartedAtOnceFormOneCluster|ManySimultaneousHandshakesSucceed)$$' ./internal/cluster/membership ./pkg/agent ./pkg/proxy
 test-e2e: ## run the end-to-end, crash and other tests that make test leaves out (TEST_FLAGS)
 	$(TEST) -p 1 -skip '^Test(Long|Released|Smoke|Upgrade)' $(TEST_FLAGS) ./test/e2e ./test/soak ./test/crash
 	$(TEST) $(SHORTENED) $(TEST_FLAGS)
@@ -291,15 +291,15 @@ upgrade-older: ## upgrade from v0.1.0 and v0.2.0, which wrote formats 1 and 2, a
 		$(SYSTEM_TEST) -run '^TestUpgrade' -skip '^TestUpgradeLatest' $(TEST_FLAGS) ./test/e2e
 
 sim: ## simulate replication in virtual time and check every step (SIM_FROM=700 SIM_SEEDS=300, SIM_HOURS=50, SIM_FOR=seconds, SIM_SEED=)
-	$(GO) test -c -o $(BIN)/sim.test ./pkg/replica/internal/sim
-	@cd pkg/replica/internal/sim && SIM_HOURS=$(SIM_HOURS) SIM_FOR=$(SIM_FOR) SIM_FROM=$(SIM_FROM) SIM_SEED=$(SIM_SEED) SIM_SEEDS=$(SIM_SEEDS) \
+	$(GO) test -c -o $(BIN)/sim.test ./internal/replica/sim
+	@cd internal/replica/sim && SIM_HOURS=$(SIM_HOURS) SIM_FOR=$(SIM_FOR) SIM_FROM=$(SIM_FROM) SIM_SEED=$(SIM_SEED) SIM_SEEDS=$(SIM_SEEDS) \
 		SIM_TRACES=$(abspath $(SIM_TRACES)) $(BIN)/sim.test -test.run '^TestSim$$' -test.timeout 0
 
 deletions: ## change all settings at random, and check each deletion against a model (DELETIONS_FROM=1, DELETIONS_SEEDS=200)
 	$(GO) test -v -vet off -count 1 -timeout 115m ./test/deletions -from $(or $(DELETIONS_FROM),1) -seeds $(or $(DELETIONS_SEEDS),200)
 
 salvage: ## corrupt each entry of a single server's log, and check what logd recover saves
-	SALVAGE_SEED=0 $(TEST) -run '^TestSalvageSweep' ./pkg/replica/offline
+	SALVAGE_SEED=0 $(TEST) -run '^TestSalvageSweep' ./internal/replica/offline
 
 crash: ## check every state that a crash can leave (two million) against a model (CRASH_FLAGS="-seed 1")
 	$(GO) run -buildvcs=false ./test/crash $(CRASH_FLAGS)
@@ -403,7 +403,7 @@ lint-shell: ## run shellcheck on the scripts
 PYTHON_EXAMPLES := examples/outbox examples/workers
 NODE_EXAMPLES   := examples/workers/worker.mjs
 # Of these, tsc checks the files that begin with @ts-check.
-BROWSER_SCRIPTS := internal/console/assets/*.js test/e2e/browser/testdata/keys.js
+BROWSER_SCRIPTS := internal/proxy/protocols/console/assets/*.js test/e2e/browser/testdata/keys.js
 TSC             := $(SCRIPT_TOOLS)/node_modules/.bin/tsc --noEmit --strict --allowJs --skipLibCheck
 lint-scripts: $(KAFKA_TOOLS)/python/installed $(KAFKA_TOOLS)/node/driver.mjs $(IDENTITY_TOOLS)/provider/provider.mjs
 lint-scripts: $(SCRIPT_TOOLS)/installed ## run ruff, mypy, eslint and tsc on the recipes, the console and the Kafka drivers; needs Python, Node 20.19 and npm
@@ -421,13 +421,14 @@ fmt: $(LINT) $(TOOLS)/gen.stamp ## format Go and .proto files
 	$(BUF) format -w
 
 # Building buf takes minutes. So make gen records a checksum of the inputs that have passed buf's checks.
+GENERATED     := pkg/api internal/wire/node
 PROTO_CHECKED := tools/gen/checked.sum
-PROTO_SUM      = find buf.yaml buf.gen.yaml tools/gen/go.* pkg/api $(BASELINE)/proto -type f ! -name '*_test.go' | LC_ALL=C sort | xargs cksum | cksum
+PROTO_SUM      = find buf.yaml buf.gen.yaml tools/gen/go.* $(GENERATED) $(BASELINE)/proto -type f ! -name '*_test.go' | LC_ALL=C sort | xargs cksum | cksum
 
 # Tests write most generated files when they get -update. The order matters: the references describe pkg/api, the alerts are
 # checked against the list of metrics, and the files for Kubernetes copy the alerts.
 UPDATE = $(GO) test -vet off -count 1
-gen: ## write all generated files: pkg/api, the manual's references, the alerts and the dashboards
+gen: ## write all generated files: the gRPC code, the manual's references, the alerts and the dashboards
 	@$(PROTO_SUM) | cmp -s - $(PROTO_CHECKED) || $(MAKE) --no-print-directory gen-proto
 	$(UPDATE) ./pkg/api/log/v1 ./config ./cmd/logd ./cmd/logproxy ./test/promises/metrics \
 		-run '^Test(Reference|RenderGolden|CommandReference|ThePageListsEveryMetric)' -update
@@ -448,14 +449,15 @@ proto-check: ## run gen-check and promises-proto, unless make gen has checked th
 		$(MAKE) --no-print-directory gen-check promises-proto; \
 	fi
 
-gen-check: $(TOOLS)/gen.stamp ## fail if pkg/api differs from the output of make gen
+gen-check: $(TOOLS)/gen.stamp ## fail if the gRPC code differs from the output of make gen
 	$(BUF) lint
 	$(BUF) format -d --exit-code
 	@set -eu; tmp=$$(mktemp -d); trap 'rm -rf "$$tmp"' EXIT; \
 	$(BUF) generate -o "$$tmp"; \
-	if ! diff -ru --exclude='*.proto' --exclude='*_test.go' pkg/api "$$tmp/pkg/api"; then \
-		echo "pkg/api does not match its .proto files: run make gen" >&2; exit 1; \
-	fi
+	for folder in $(GENERATED); do \
+		diff -ru --exclude='*.proto' --exclude='*_test.go' $$folder "$$tmp/$$folder" || \
+			{ echo "$$folder does not match its .proto files: run make gen" >&2; exit 1; }; \
+	done
 
 # Other modules require the root module, so a change to its go.mod can make theirs stale.
 # Those that only pin tools do not, and are left to supply-check, since the check downloads all their dependencies.
@@ -470,7 +472,7 @@ modules: ## check that go.mod and go.sum of our modules are tidy, and test the b
 FOR_APPLICATIONS := ./pkg/api/... ./pkg/apierr/... ./pkg/audit/... ./pkg/client/... ./pkg/commitlog/... ./pkg/vfs/... ./pkg/discovery/... ./pkg/balance/... ./pkg/devcluster/... \
 	./config ./pkg/agent ./pkg/proxy ./pkg/mirror ./pkg/tlsconf
 # The packages that build for Windows.
-PORTABLE := ./pkg/api/... ./pkg/apierr ./pkg/client ./pkg/balance/... ./pkg/discovery $(patsubst %,./pkg/discovery/%/...,discoverytest dns static zk)
+PORTABLE := ./pkg/api/... ./pkg/apierr ./pkg/client ./pkg/balance/... ./pkg/discovery $(addprefix ./pkg/discovery/,dns static zk)
 BASELINE := test/promises/released
 
 promises: promises-go promises-proto ## check that the Go and gRPC APIs are compatible with the last release
@@ -481,7 +483,7 @@ promises-go: $(TOOLS)/promises.stamp
 	@GOOS=windows $(TOOLS)/goapi typecheck $(PORTABLE) || { echo "$(BROKEN)" >&2; exit 1; }
 
 promises-proto: $(TOOLS)/gen.stamp
-	@$(BUF) breaking --against $(BASELINE)/proto || { echo "$(BROKEN)" >&2; exit 1; }
+	@$(BUF) breaking pkg/api --against $(BASELINE)/proto || { echo "$(BROKEN)" >&2; exit 1; }
 
 BROKEN := This was released and has to stay: docs/promises.md says what to do.
 

@@ -1,8 +1,8 @@
 version: v2
 plugins:
   - local: protoc-gen-go
-    out: pkg/api
-    opt: paths=source_relative
+    out: .
+    opt: module=github.com/logd-io/logd
   - local: protoc-gen-go-grpc
-    out: pkg/api
-    opt: paths=source_relative
+    out: .
+    opt: module=github.com/logd-io/logd

@@ -1,6 +1,7 @@
 version: v2
 modules:
   - path: pkg/api
+  - path: internal/wire
 lint:
   use:
     - STANDARD
@@ -12,8 +13,8 @@ lint:
     - RPC_REQUEST_RESPONSE_UNIQUE
     - RPC_REQUEST_STANDARD_NAME
     - RPC_RESPONSE_STANDARD_NAME
-# make promises compares with the last release. The FILE rules protect the wire format, the
-# JSON names and the code that users have generated.
+# make promises compares pkg/api with the last release. The FILE rules protect the wire format, the
+# JSON names and the code that users have generated. make upgrade tests node.v1, which only our own programs speak.
 breaking:
   use:
     - FILE

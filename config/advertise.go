@@ -10,7 +10,7 @@ import (
 
 	sockaddr "github.com/hashicorp/go-sockaddr"
 
-	"github.com/logd-io/logd/internal/net/lookup"
+	"github.com/logd-io/logd/internal/base/net/lookup"
 )
 
 // candidate is a private address of this machine.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/hashicorp/hcl/v2"
 
-	"github.com/logd-io/logd/internal/settings/defaults"
-	"github.com/logd-io/logd/internal/syntax"
+	"github.com/logd-io/logd/internal/base/defaults"
+	"github.com/logd-io/logd/internal/base/syntax"
 )
 
 // Bucket is an S3-compatible store for old records and continuous backups: docs/ops/bucket.md. Without it, records

@@ -6,6 +6,6 @@
 // a file, with file and line.
 //
 // The package reads only the files that it is given, apart from the kernel's network information when it chooses an
-// address to advertise. It opens no listener and no connection. From this module it imports only pkg/record and a few
+// address to advertise. It opens no listener and no connection. From this module it imports only internal/wire/record and a few
 // small packages in internal. Its API is stable: see docs/promises.md.
 package config

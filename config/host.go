@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/logd-io/logd/internal/files"
+	"github.com/logd-io/logd/internal/base/files"
 )
 
 // GossipKeyLen is the length of a gossip key in bytes.

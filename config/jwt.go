@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/logd-io/logd/internal/net/lookup"
+	"github.com/logd-io/logd/internal/base/net/lookup"
 )
 
 // JWT is an OpenID Connect issuer whose JSON Web Tokens identify clients: docs/ops/identity.md. It needs tls or

@@ -4,8 +4,8 @@ import (
 	"net"
 	"strings"
 
-	"github.com/logd-io/logd/internal/net/lookup"
-	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/internal/base/net/lookup"
+	"github.com/logd-io/logd/internal/wire/record"
 )
 
 // Kafka is the listener for Kafka's clients: docs/guides/kafka.md. It has the TLS and the tokens of the listener block.

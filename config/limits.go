@@ -3,7 +3,7 @@ package config
 import (
 	"time"
 
-	"github.com/logd-io/logd/internal/limits/cgroup"
+	"github.com/logd-io/logd/internal/base/limits/cgroup"
 )
 
 // Limits bounds the resources that clients can use on a node.

@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/logd-io/logd/internal/settings/defaults"
+	"github.com/logd-io/logd/internal/base/defaults"
 )
 
 // Node is the configuration of a storage node.

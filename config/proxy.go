@@ -5,8 +5,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/logd-io/logd/internal/settings/defaults"
-	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/internal/base/defaults"
+	"github.com/logd-io/logd/internal/wire/record"
 )
 
 // Proxy is the configuration of a logproxy.

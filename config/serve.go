@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/hcl/v2"
 	"github.com/hashicorp/hcl/v2/gohcl"
 
-	"github.com/logd-io/logd/internal/limits/cgroup"
+	"github.com/logd-io/logd/internal/base/limits/cgroup"
 )
 
 // Serve is the configuration of logd serve: the settings of a node and of a proxy that have a meaning on one machine.

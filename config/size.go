@@ -5,8 +5,8 @@ import (
 	"math"
 	"strconv"
 
-	"github.com/logd-io/logd/internal/syntax"
-	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/internal/base/syntax"
+	"github.com/logd-io/logd/internal/wire/record"
 )
 
 // Size is a number of bytes, written "64MiB" in a file.

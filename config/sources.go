@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/logd-io/logd/internal/syntax"
+	"github.com/logd-io/logd/internal/base/syntax"
 )
 
 // sourceSettings lists the kinds of discovery with the settings that each may have.

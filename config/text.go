@@ -6,7 +6,7 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/logd-io/logd/internal/files"
+	"github.com/logd-io/logd/internal/base/files"
 )
 
 // texts reports likely mistakes in string values, such as stray spaces or quotes. It skips settings that already have

@@ -1,6 +1,6 @@
 package config
 
-import "github.com/logd-io/logd/internal/net/spiffe"
+import "github.com/logd-io/logd/internal/base/net/spiffe"
 
 // TLS names three PEM files, all or none. The process reads them again when they change.
 type TLS struct {

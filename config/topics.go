@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/internal/wire/record"
 )
 
 // maxTopicMetrics is how many topics may have metrics of their own.

@@ -14,8 +14,8 @@ import (
 	"github.com/google/uuid"
 	hclog "github.com/hashicorp/go-hclog"
 
-	"github.com/logd-io/logd/internal/net/lookup"
-	"github.com/logd-io/logd/internal/syntax"
+	"github.com/logd-io/logd/internal/base/net/lookup"
+	"github.com/logd-io/logd/internal/base/syntax"
 )
 
 // validator collects the problems that Validate finds.

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/pkg/authz"
+	"github.com/logd-io/logd/internal/node/authz"
 )
 
 // Every policy rule that the page on security shows is in the example.

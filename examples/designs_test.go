@@ -21,10 +21,10 @@ var designs = []struct {
 	strict   bool
 }{
 	{"pkg/commitlog/DESIGN.md", []string{"pkg/commitlog", "test/crash"}, true},
-	{"pkg/replica/DESIGN.md", []string{"pkg/replica", "pkg/replica/*", "pkg/replica/internal/*", "pkg/raftstore"}, true},
-	{"pkg/proxy/DESIGN.md", []string{"pkg/proxy", "pkg/proxy/*"}, false},
-	{"pkg/proxy/produce/DESIGN.md", nil, false},
-	{"pkg/proxy/consume/DESIGN.md", nil, false},
+	{"internal/replica/DESIGN.md", []string{"internal/replica", "internal/replica/*", "internal/replica/*/*"}, true},
+	{"pkg/proxy/DESIGN.md", []string{"pkg/proxy", "internal/proxy/*/*"}, false},
+	{"internal/proxy/calls/produce/DESIGN.md", nil, false},
+	{"internal/proxy/calls/consume/DESIGN.md", nil, false},
 }
 
 var (

@@ -7,8 +7,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/node/authz"
 	"github.com/logd-io/logd/internal/testutil"
-	"github.com/logd-io/logd/pkg/authz"
 )
 
 func TestDeployedPoliciesLimitEachProxyToItsPrincipals(t *testing.T) {

@@ -13,13 +13,13 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/internal/cluster/membership"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/dnstest"
+	"github.com/logd-io/logd/internal/testutil/tlstest"
 	"github.com/logd-io/logd/pkg/agent"
-	"github.com/logd-io/logd/pkg/discovery/dns/dnstest"
-	"github.com/logd-io/logd/pkg/membership"
 	"github.com/logd-io/logd/pkg/proxy"
 	"github.com/logd-io/logd/pkg/tlsconf"
-	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
 
 // process is a node or a proxy that runs with an example configuration.

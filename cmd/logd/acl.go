@@ -7,7 +7,7 @@ import (
 
 	"github.com/logd-io/logd/cmd/internal/aclcheck"
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/clients/cli"
 )
 
 func aclCheckCommand() cli.Command {

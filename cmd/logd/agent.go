@@ -9,12 +9,12 @@ import (
 
 	"github.com/logd-io/logd/cmd/internal/daemon"
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/net/lookup"
+	"github.com/logd-io/logd/internal/base/net/lookup"
+	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/process/telemetry"
+	"github.com/logd-io/logd/internal/replica"
+	"github.com/logd-io/logd/internal/replica/consensus/repair"
 	"github.com/logd-io/logd/pkg/agent"
-	"github.com/logd-io/logd/pkg/replica"
-	"github.com/logd-io/logd/pkg/replica/repair"
-	"github.com/logd-io/logd/pkg/telemetry"
 )
 
 // agentSettings returns the settings that have a flag, each with the usage of its flag.

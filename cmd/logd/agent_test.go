@@ -15,12 +15,12 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/cli/clitest"
+	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/clients/cli/clitest"
+	"github.com/logd-io/logd/internal/replica"
 	"github.com/logd-io/logd/internal/testutil"
-	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/internal/testutil/tlstest"
 	"github.com/logd-io/logd/pkg/tlsconf"
-	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
 
 // testTimeout is the timeout that ends a test if the machine hangs. No step here takes nearly as long.

@@ -15,9 +15,9 @@ import (
 	"github.com/logd-io/logd/cmd/internal/backup"
 	"github.com/logd-io/logd/cmd/internal/inspect"
 	"github.com/logd-io/logd/cmd/internal/recovery"
-	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/pkg/record"
-	"github.com/logd-io/logd/pkg/replica/offline"
+	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/replica/offline"
+	"github.com/logd-io/logd/internal/wire/record"
 )
 
 func backupCommand() cli.Command {

@@ -9,9 +9,9 @@ import (
 
 	"github.com/logd-io/logd/cmd/internal/loadgen"
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/syntax"
-	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/internal/base/syntax"
+	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/wire/record"
 )
 
 func benchProduceCommand() cli.Command {

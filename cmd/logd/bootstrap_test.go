@@ -10,12 +10,12 @@ import (
 
 	"github.com/logd-io/logd/cmd/internal/inspect"
 	"github.com/logd-io/logd/cmd/internal/recovery"
-	"github.com/logd-io/logd/pkg/bootstrap"
-	"github.com/logd-io/logd/pkg/replica"
-	"github.com/logd-io/logd/pkg/replica/datadir"
-	"github.com/logd-io/logd/pkg/replica/offline"
+	"github.com/logd-io/logd/internal/node/bootstrap"
+	"github.com/logd-io/logd/internal/replica"
+	"github.com/logd-io/logd/internal/replica/offline"
+	"github.com/logd-io/logd/internal/replica/store/datadir"
+	"github.com/logd-io/logd/internal/testutil/faultfs"
 	"github.com/logd-io/logd/pkg/vfs"
-	"github.com/logd-io/logd/pkg/vfs/faultfs"
 )
 
 // promisedNode creates a stopped node that has made a bootstrap promise. The callback runs before the replica is

@@ -11,9 +11,9 @@ import (
 	"github.com/logd-io/logd/cmd/internal/bucketcheck"
 	"github.com/logd-io/logd/cmd/internal/validate"
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/syntax"
-	"github.com/logd-io/logd/pkg/replica/bucket/s3"
+	"github.com/logd-io/logd/internal/base/syntax"
+	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/replica/store/bucket/s3"
 )
 
 // bucketSettings returns the settings that lead to a bucket, for config.From.Bind.

@@ -13,12 +13,12 @@ import (
 
 	"github.com/logd-io/logd/cmd/internal/bucketcheck"
 	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/internal/replica/store/bucket"
+	"github.com/logd-io/logd/internal/replica/store/bucket/s3"
+	"github.com/logd-io/logd/internal/replica/store/bucket/s3/s3test"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/devcluster"
 	"github.com/logd-io/logd/pkg/devcluster/clustertest"
-	"github.com/logd-io/logd/pkg/replica/bucket"
-	"github.com/logd-io/logd/pkg/replica/bucket/s3"
-	"github.com/logd-io/logd/pkg/replica/bucket/s3/s3test"
 )
 
 // bucketShell starts a store, and returns a shell with the variables for its prefix p.

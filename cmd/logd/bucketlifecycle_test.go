@@ -10,10 +10,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/internal/replica/store/bucket/s3/s3test"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/devcluster"
 	"github.com/logd-io/logd/pkg/devcluster/clustertest"
-	"github.com/logd-io/logd/pkg/replica/bucket/s3/s3test"
 )
 
 // expiresBelow is the fault of a store with a lifecycle rule for the paths with that part.

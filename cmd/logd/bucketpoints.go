@@ -7,11 +7,11 @@ import (
 
 	"github.com/logd-io/logd/cmd/internal/validate"
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/syntax"
+	"github.com/logd-io/logd/internal/base/syntax"
+	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/replica/offline"
+	"github.com/logd-io/logd/internal/replica/store/bucket"
 	"github.com/logd-io/logd/pkg/agent"
-	"github.com/logd-io/logd/pkg/replica/bucket"
-	"github.com/logd-io/logd/pkg/replica/offline"
 )
 
 // sourceBucket has the flags of a command that only reads a bucket.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/internal/cli/clitest"
-	"github.com/logd-io/logd/pkg/telemetry"
+	"github.com/logd-io/logd/internal/clients/cli/clitest"
+	"github.com/logd-io/logd/internal/process/telemetry"
 	"github.com/logd-io/logd/test/promises"
 )
 

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/cmd/internal/erasure"
-	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/clients/cli"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
 )

@@ -9,9 +9,9 @@ import (
 	"strings"
 
 	"github.com/logd-io/logd/cmd/internal/queuejobs"
-	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/pkg/client"
-	"github.com/logd-io/logd/pkg/record"
 )
 
 // checkConsumer returns a usage error if the name of the topic or of the consumer is missing or invalid.

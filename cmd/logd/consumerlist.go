@@ -4,7 +4,7 @@ import (
 	"flag"
 	"slices"
 
-	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/clients/cli"
 )
 
 // eachPartitionFlag adds -partitions to a list of cursors or queues. The returned function reports whether the list has

@@ -12,10 +12,10 @@ import (
 
 	"github.com/logd-io/logd/cmd/internal/erasure"
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/erase"
-	"github.com/logd-io/logd/internal/syntax"
-	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/internal/base/syntax"
+	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/clients/erase"
+	"github.com/logd-io/logd/internal/wire/record"
 )
 
 func eraseCommand() cli.Command {

@@ -18,7 +18,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/logd-io/logd/cmd/internal/backup"
-	"github.com/logd-io/logd/internal/erase"
+	"github.com/logd-io/logd/internal/clients/erase"
 	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"

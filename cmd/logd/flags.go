@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/cmd/internal/inspect"
-	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/syntax"
-	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/internal/base/syntax"
+	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/wire/record"
 )
 
 // defaultAdminAddr is the default address of a node's admin server.

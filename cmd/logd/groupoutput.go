@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/clients/cli"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 

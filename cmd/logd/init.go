@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/logd-io/logd/cmd/internal/provision"
-	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/clients/cli"
 )
 
 func initCommand() cli.Command {

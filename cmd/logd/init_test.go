@@ -16,8 +16,8 @@ import (
 
 	"github.com/logd-io/logd/cmd/internal/provision"
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/cli/clitest"
+	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/clients/cli/clitest"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/portblock"
 	"github.com/logd-io/logd/pkg/agent"

@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/cmd/internal/inspect"
-	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/pkg/record"
-	"github.com/logd-io/logd/pkg/replica/offline"
+	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/replica/offline"
+	"github.com/logd-io/logd/internal/wire/record"
 )
 
 func inspectListCommand() cli.Command {

@@ -11,10 +11,10 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
+	"github.com/logd-io/logd/internal/replica"
+	"github.com/logd-io/logd/internal/replica/store/datadir"
+	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
-	"github.com/logd-io/logd/pkg/record"
-	"github.com/logd-io/logd/pkg/replica"
-	"github.com/logd-io/logd/pkg/replica/datadir"
 )
 
 // After a power loss the offset index may lack everything since the last checkpoint, so only the frames show how far

@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/cmd/internal/inspect"
-	"github.com/logd-io/logd/pkg/record"
-	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/internal/replica"
+	"github.com/logd-io/logd/internal/wire/record"
 )
 
 func TestDumpShowsWhereTheRecordsForABareNameWent(t *testing.T) {

@@ -4,7 +4,7 @@ import (
 	"context"
 	"flag"
 
-	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/clients/cli"
 )
 
 // byKeyHelp is part of the help of the commands that change the jobs of a key.

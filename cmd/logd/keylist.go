@@ -12,9 +12,9 @@ import (
 	"strings"
 
 	"github.com/logd-io/logd/cmd/internal/consume"
-	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
-	"github.com/logd-io/logd/pkg/record"
 )
 
 func keyListCommand() cli.Command {

@@ -9,10 +9,10 @@ import (
 	"strings"
 
 	"github.com/logd-io/logd/cmd/internal/nodes"
-	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/files"
-	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
-	"github.com/logd-io/logd/pkg/membership"
+	"github.com/logd-io/logd/internal/base/files"
+	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/cluster/membership"
+	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 )
 
 func keygenCommand() cli.Command {

@@ -9,9 +9,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/internal/cli"
-	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
-	"github.com/logd-io/logd/pkg/membership"
+	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/cluster/membership"
+	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 )
 
 func TestKeyringIsShown(t *testing.T) {

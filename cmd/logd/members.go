@@ -10,13 +10,13 @@ import (
 
 	"github.com/logd-io/logd/cmd/internal/admincmd"
 	"github.com/logd-io/logd/cmd/internal/nodes"
-	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/rpc/tunnel"
-	"github.com/logd-io/logd/internal/syntax"
+	"github.com/logd-io/logd/internal/base/syntax"
+	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/clients/tunnel"
+	"github.com/logd-io/logd/internal/replica/state/identity"
 	"github.com/logd-io/logd/pkg/agent"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
-	"github.com/logd-io/logd/pkg/replica/identity"
 )
 
 func membersCommand() cli.Command {

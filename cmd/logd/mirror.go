@@ -13,9 +13,9 @@ import (
 
 	"github.com/logd-io/logd/cmd/internal/daemon"
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/process/telemetry"
 	"github.com/logd-io/logd/pkg/mirror"
-	"github.com/logd-io/logd/pkg/telemetry"
 )
 
 func mirrorCommand(build telemetry.Build) cli.Command {

@@ -8,10 +8,10 @@ import (
 	"github.com/logd-io/logd/cmd/internal/inspect"
 	"github.com/logd-io/logd/cmd/internal/validate"
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/syntax"
+	"github.com/logd-io/logd/internal/base/syntax"
+	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/replica/store/bucket"
 	"github.com/logd-io/logd/pkg/agent"
-	"github.com/logd-io/logd/pkg/replica/bucket"
 )
 
 // bucketAccess says how a command on a data directory reaches a bucket.

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/cmd/internal/nodes"
-	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/wait"
-	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/internal/base/wait"
+	"github.com/logd-io/logd/internal/clients/cli"
+	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 )
 
 func listPeersCommand() cli.Command {

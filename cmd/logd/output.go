@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/logd-io/logd/cmd/internal/inspect"
-	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/clients/cli"
 )
 
 // positionWord returns the word for the number of a record in the whole log. Without topics that

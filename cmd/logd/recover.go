@@ -13,11 +13,11 @@ import (
 	"github.com/logd-io/logd/cmd/internal/recovery"
 	"github.com/logd-io/logd/cmd/internal/validate"
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/node/bootstrap"
+	"github.com/logd-io/logd/internal/replica/offline"
+	"github.com/logd-io/logd/internal/replica/store/bucket/s3"
 	"github.com/logd-io/logd/pkg/agent"
-	"github.com/logd-io/logd/pkg/bootstrap"
-	"github.com/logd-io/logd/pkg/replica/bucket/s3"
-	"github.com/logd-io/logd/pkg/replica/offline"
 	"github.com/logd-io/logd/pkg/vfs"
 )
 

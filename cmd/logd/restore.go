@@ -14,12 +14,12 @@ import (
 
 	"github.com/logd-io/logd/cmd/internal/validate"
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/syntax"
+	"github.com/logd-io/logd/internal/base/syntax"
+	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/replica/offline"
+	"github.com/logd-io/logd/internal/replica/store/bucket"
+	"github.com/logd-io/logd/internal/replica/store/datadir"
 	"github.com/logd-io/logd/pkg/agent"
-	"github.com/logd-io/logd/pkg/replica/bucket"
-	"github.com/logd-io/logd/pkg/replica/datadir"
-	"github.com/logd-io/logd/pkg/replica/offline"
 	"github.com/logd-io/logd/pkg/vfs"
 )
 

@@ -15,8 +15,8 @@ import (
 	"github.com/logd-io/logd/cmd/internal/standalone"
 	"github.com/logd-io/logd/cmd/internal/validate"
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/pkg/telemetry"
+	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/process/telemetry"
 )
 
 func serveCommand(build telemetry.Build) cli.Command {

@@ -6,8 +6,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/internal/cli/clitest"
-	"github.com/logd-io/logd/pkg/telemetry"
+	"github.com/logd-io/logd/internal/clients/cli/clitest"
+	"github.com/logd-io/logd/internal/process/telemetry"
 )
 
 func TestServeMistakesNameTheRemedy(t *testing.T) {

@@ -8,11 +8,11 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/cmd/internal/admincmd"
-	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/syntax"
+	"github.com/logd-io/logd/internal/base/syntax"
+	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/cluster/membership"
+	"github.com/logd-io/logd/internal/replica"
 	"github.com/logd-io/logd/pkg/agent"
-	"github.com/logd-io/logd/pkg/membership"
-	"github.com/logd-io/logd/pkg/replica"
 )
 
 func statusCommand() cli.Command {

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/cmd/internal/provision"
-	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/net/revoked"
+	"github.com/logd-io/logd/internal/base/net/revoked"
+	"github.com/logd-io/logd/internal/clients/cli"
 	"github.com/logd-io/logd/pkg/tlsconf"
 	"github.com/logd-io/logd/pkg/vfs"
 )

@@ -11,15 +11,15 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/cmd/internal/topicconfig"
-	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/rpc/apiconf"
-	"github.com/logd-io/logd/internal/rpc/topiclist"
-	"github.com/logd-io/logd/internal/syntax"
+	"github.com/logd-io/logd/internal/base/syntax"
+	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/wire/apiconf"
+	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
+	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/internal/wire/topiclist"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
-	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"
-	"github.com/logd-io/logd/pkg/record"
 )
 
 // manageHelp ends the help of the commands that need the permission manage.

@@ -11,10 +11,10 @@ import (
 
 	"github.com/logd-io/logd/cmd/internal/standalone"
 	"github.com/logd-io/logd/cmd/internal/topicrestore"
-	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/syntax"
-	"github.com/logd-io/logd/pkg/replica/bucket"
-	"github.com/logd-io/logd/pkg/replica/export"
+	"github.com/logd-io/logd/internal/base/syntax"
+	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/replica/export"
+	"github.com/logd-io/logd/internal/replica/store/bucket"
 )
 
 func topicRestoreCommand() cli.Command {

@@ -7,11 +7,11 @@ import (
 	"fmt"
 
 	"github.com/logd-io/logd/cmd/internal/queuejobs"
-	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/rpc/topiclist"
+	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/internal/wire/topiclist"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
-	"github.com/logd-io/logd/pkg/record"
 )
 
 func topicTrimCommand() cli.Command {

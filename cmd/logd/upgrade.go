@@ -8,7 +8,7 @@ import (
 
 	"github.com/logd-io/logd/cmd/internal/nodes"
 	"github.com/logd-io/logd/cmd/internal/standalone"
-	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/clients/cli"
 	"github.com/logd-io/logd/pkg/apierr"
 )
 

@@ -7,10 +7,10 @@ import (
 
 	"github.com/logd-io/logd/cmd/internal/validate"
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/replica/store/datadir"
 	"github.com/logd-io/logd/pkg/agent"
 	"github.com/logd-io/logd/pkg/mirror"
-	"github.com/logd-io/logd/pkg/replica/datadir"
 )
 
 // mirrorConfigKind returns the checks that the validate command uses for a mirror's configuration.

@@ -11,10 +11,10 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/text/encoding/unicode"
 
+	"github.com/logd-io/logd/internal/node/authz"
 	"github.com/logd-io/logd/internal/testutil"
-	"github.com/logd-io/logd/pkg/authz"
+	"github.com/logd-io/logd/internal/testutil/tlstest"
 	"github.com/logd-io/logd/pkg/tlsconf"
-	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
 
 // editorEncodings holds functions that give a text the encoding and line endings with which an editor or PowerShell

@@ -7,8 +7,8 @@ import (
 	"strconv"
 
 	"github.com/logd-io/logd/cmd/internal/worker"
-	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/syntax"
+	"github.com/logd-io/logd/internal/base/syntax"
+	"github.com/logd-io/logd/internal/clients/cli"
 )
 
 func workCommand() cli.Command {

@@ -10,9 +10,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/cmd/internal/worker"
+	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/devcluster/clustertest"
-	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/test/promises"
 )
 

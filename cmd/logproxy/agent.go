@@ -8,10 +8,10 @@ import (
 
 	"github.com/logd-io/logd/cmd/internal/daemon"
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/net/lookup"
+	"github.com/logd-io/logd/internal/base/net/lookup"
+	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/process/telemetry"
 	"github.com/logd-io/logd/pkg/proxy"
-	"github.com/logd-io/logd/pkg/telemetry"
 )
 
 // agentSettings returns the settings that have a flag, each with the usage of its flag.

@@ -4,8 +4,8 @@ import (
 	"flag"
 	"testing"
 
-	"github.com/logd-io/logd/internal/cli/clitest"
-	"github.com/logd-io/logd/pkg/telemetry"
+	"github.com/logd-io/logd/internal/clients/cli/clitest"
+	"github.com/logd-io/logd/internal/process/telemetry"
 	"github.com/logd-io/logd/test/promises"
 )
 

@@ -15,10 +15,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/cli/clitest"
+	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/clients/cli/clitest"
+	"github.com/logd-io/logd/internal/process/telemetry"
 	"github.com/logd-io/logd/internal/testutil"
-	"github.com/logd-io/logd/pkg/telemetry"
 )
 
 func TestDebug(t *testing.T) {

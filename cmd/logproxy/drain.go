@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/syntax"
+	"github.com/logd-io/logd/internal/base/syntax"
+	"github.com/logd-io/logd/internal/clients/cli"
 )
 
 func drainCommand() cli.Command {

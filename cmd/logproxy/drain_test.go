@@ -5,8 +5,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/process/telemetry"
 	"github.com/logd-io/logd/internal/testutil/admintest"
-	"github.com/logd-io/logd/pkg/telemetry"
 )
 
 func TestDrain(t *testing.T) {

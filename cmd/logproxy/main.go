@@ -9,8 +9,8 @@ import (
 	"github.com/logd-io/logd/cmd/internal/admincmd"
 	"github.com/logd-io/logd/cmd/internal/daemon"
 	"github.com/logd-io/logd/cmd/internal/validate"
-	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/pkg/telemetry"
+	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/process/telemetry"
 )
 
 // make sets version through the linker: -X main.version=v1.2.3. Otherwise telemetry.ReadBuild derives one.

@@ -18,15 +18,15 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/cli/clitest"
+	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/clients/cli/clitest"
+	"github.com/logd-io/logd/internal/process/telemetry"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/admintest"
+	"github.com/logd-io/logd/internal/testutil/tlstest"
+	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/pkg/proxy"
-	"github.com/logd-io/logd/pkg/record"
-	"github.com/logd-io/logd/pkg/telemetry"
 	"github.com/logd-io/logd/pkg/tlsconf"
-	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/pkg/telemetry"
+	"github.com/logd-io/logd/internal/process/telemetry"
 )
 
 func TestReload(t *testing.T) {

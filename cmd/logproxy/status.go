@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/cmd/internal/admincmd"
-	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/clients/cli"
 	"github.com/logd-io/logd/pkg/proxy"
 )
 

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/cmd/internal/tokenfile"
-	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/syntax"
+	"github.com/logd-io/logd/internal/base/syntax"
+	"github.com/logd-io/logd/internal/clients/cli"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 

@@ -10,10 +10,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/process/telemetry"
+	"github.com/logd-io/logd/internal/proxy/auth/tokens"
 	"github.com/logd-io/logd/internal/testutil"
-	"github.com/logd-io/logd/pkg/proxy/tokens"
-	"github.com/logd-io/logd/pkg/telemetry"
 )
 
 func TestTokenAdd(t *testing.T) {

@@ -4,7 +4,7 @@ import (
 	"flag"
 
 	"github.com/logd-io/logd/cmd/internal/admincmd"
-	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/clients/cli"
 )
 
 // defaultAdminAddr is the default of admin.address.

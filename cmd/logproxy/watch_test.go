@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/pkg/telemetry"
+	"github.com/logd-io/logd/internal/process/telemetry"
 )
 
 // serveEvents starts an admin server that sends messages, as /api/events does.

@@ -5,13 +5,13 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/internal/limits/throttle"
-	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/internal/base/limits/throttle"
+	"github.com/logd-io/logd/internal/cluster/membership"
+	"github.com/logd-io/logd/internal/node/autopilot"
+	"github.com/logd-io/logd/internal/node/server"
+	"github.com/logd-io/logd/internal/replica"
+	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/pkg/autopilot"
-	"github.com/logd-io/logd/pkg/membership"
-	"github.com/logd-io/logd/pkg/replica"
-	"github.com/logd-io/logd/pkg/server"
 )
 
 // submitter adapts the replica to the server's interface.

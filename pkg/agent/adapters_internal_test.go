@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/pkg/autopilot"
+	"github.com/logd-io/logd/internal/node/autopilot"
 )
 
 // A server that never responded has no last contact, which must differ from 0.

@@ -6,8 +6,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/pkg/replica/bucket"
-	"github.com/logd-io/logd/pkg/replica/bucket/s3"
+	"github.com/logd-io/logd/internal/replica/store/bucket"
+	"github.com/logd-io/logd/internal/replica/store/bucket/s3"
 )
 
 // OpenBucket returns the store that b describes. It makes no request. metrics may be nil.

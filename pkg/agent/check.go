@@ -5,10 +5,10 @@ import (
 	"slices"
 
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/internal/net/revoked"
-	"github.com/logd-io/logd/internal/settings/named"
-	"github.com/logd-io/logd/pkg/authz"
-	"github.com/logd-io/logd/pkg/registrar"
+	"github.com/logd-io/logd/internal/base/net/revoked"
+	"github.com/logd-io/logd/internal/cluster/registrar"
+	"github.com/logd-io/logd/internal/node/authz"
+	"github.com/logd-io/logd/internal/process/named"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 

@@ -5,7 +5,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/logd-io/logd/internal/limits/cgroup"
+	"github.com/logd-io/logd/internal/base/limits/cgroup"
 )
 
 // quotaTTL is how long a node goes by the CPU quota that it has read. Quotas can change while a process runs. The time is

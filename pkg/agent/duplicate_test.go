@@ -17,10 +17,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/internal/cluster/membership"
+	"github.com/logd-io/logd/internal/replica/state/identity"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/agent"
-	"github.com/logd-io/logd/pkg/membership"
-	"github.com/logd-io/logd/pkg/replica/identity"
 )
 
 // copyDataDir returns the configuration of a node whose data directory was copied to another machine. If a

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/pkg/record"
-	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/internal/replica"
+	"github.com/logd-io/logd/internal/wire/record"
 )
 
 // DeclareAlone applies a topic block of the configuration as if no other voter had that block.

@@ -5,15 +5,15 @@ import (
 	"path/filepath"
 
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/internal/net/dial"
-	"github.com/logd-io/logd/internal/net/lookup"
-	"github.com/logd-io/logd/pkg/agent/internal/cluster"
-	"github.com/logd-io/logd/pkg/agent/internal/duplicate"
-	"github.com/logd-io/logd/pkg/agent/internal/peer"
-	"github.com/logd-io/logd/pkg/autopilot"
-	"github.com/logd-io/logd/pkg/membership"
-	"github.com/logd-io/logd/pkg/registrar"
-	"github.com/logd-io/logd/pkg/replica/datadir"
+	"github.com/logd-io/logd/internal/base/net/dial"
+	"github.com/logd-io/logd/internal/base/net/lookup"
+	"github.com/logd-io/logd/internal/cluster/membership"
+	"github.com/logd-io/logd/internal/cluster/registrar"
+	"github.com/logd-io/logd/internal/node/autopilot"
+	"github.com/logd-io/logd/internal/node/cluster"
+	"github.com/logd-io/logd/internal/node/duplicate"
+	"github.com/logd-io/logd/internal/node/peer"
+	"github.com/logd-io/logd/internal/replica/store/datadir"
 )
 
 // openPeers prepares the connections to other nodes and to ZooKeeper.

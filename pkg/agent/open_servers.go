@@ -6,13 +6,13 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/logd-io/logd/internal/observe/adminpage"
-	"github.com/logd-io/logd/pkg/agent/internal/drift"
-	"github.com/logd-io/logd/pkg/agent/internal/monitor"
-	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
-	"github.com/logd-io/logd/pkg/replica/datadir"
-	"github.com/logd-io/logd/pkg/server"
-	"github.com/logd-io/logd/pkg/telemetry"
+	"github.com/logd-io/logd/internal/node/drift"
+	"github.com/logd-io/logd/internal/node/monitor"
+	"github.com/logd-io/logd/internal/node/server"
+	"github.com/logd-io/logd/internal/process/adminpage"
+	"github.com/logd-io/logd/internal/process/telemetry"
+	"github.com/logd-io/logd/internal/replica/store/datadir"
+	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 

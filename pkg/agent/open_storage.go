@@ -4,11 +4,11 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/logd-io/logd/pkg/agent/internal/cluster"
-	"github.com/logd-io/logd/pkg/agent/internal/declared"
-	"github.com/logd-io/logd/pkg/agent/internal/nodedir"
-	"github.com/logd-io/logd/pkg/agent/internal/peer"
-	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/internal/node/cluster"
+	"github.com/logd-io/logd/internal/node/declared"
+	"github.com/logd-io/logd/internal/node/nodedir"
+	"github.com/logd-io/logd/internal/node/peer"
+	"github.com/logd-io/logd/internal/replica"
 	"github.com/logd-io/logd/pkg/vfs"
 )
 

@@ -13,8 +13,8 @@ import (
 
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/zktest"
 	"github.com/logd-io/logd/pkg/agent"
-	"github.com/logd-io/logd/pkg/discovery/zk/zktest"
 )
 
 const serverset = "/discovery/test/logd"

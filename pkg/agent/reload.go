@@ -4,9 +4,9 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/internal/settings/reload"
-	"github.com/logd-io/logd/pkg/authz"
-	"github.com/logd-io/logd/pkg/telemetry"
+	"github.com/logd-io/logd/internal/node/authz"
+	"github.com/logd-io/logd/internal/process/reload"
+	"github.com/logd-io/logd/internal/process/telemetry"
 )
 
 func (a *Agent) openReload() (err error) {

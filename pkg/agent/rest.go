@@ -4,7 +4,7 @@ import (
 	"encoding/json"
 	"net/http"
 
-	"github.com/logd-io/logd/internal/atrest"
+	"github.com/logd-io/logd/internal/base/atrest"
 )
 
 // withRestPage adds the page by which tests wait until packing and retention are at rest. It changes nothing in the node,

@@ -8,8 +8,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/logd-io/logd/pkg/membership"
-	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/internal/cluster/membership"
+	"github.com/logd-io/logd/internal/replica"
 )
 
 // ErrClosed is returned by Run if Close ended it.

@@ -3,7 +3,7 @@ package agent
 import (
 	"context"
 
-	"github.com/logd-io/logd/pkg/membership"
+	"github.com/logd-io/logd/internal/cluster/membership"
 )
 
 // noGossip is the membership of a standalone node: only the node itself. It announces no address, so a start on

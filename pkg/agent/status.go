@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/logd-io/logd/pkg/agent/internal/monitor"
-	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/internal/node/monitor"
+	"github.com/logd-io/logd/internal/replica"
 )
 
 // Status is the response of /api/status on the admin server.

@@ -13,8 +13,8 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/logd-io/logd/internal/files"
-	"github.com/logd-io/logd/internal/rpc/topiclist"
+	"github.com/logd-io/logd/internal/base/files"
+	"github.com/logd-io/logd/internal/wire/topiclist"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
 )

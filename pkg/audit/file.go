@@ -11,8 +11,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/logd-io/logd/internal/recordjson"
-	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/internal/wire/recordjson"
 )
 
 // Header is the first line of a digest file.

@@ -16,8 +16,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/logd-io/logd/internal/files"
-	"github.com/logd-io/logd/internal/recordjson"
+	"github.com/logd-io/logd/internal/base/files"
+	"github.com/logd-io/logd/internal/wire/recordjson"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 

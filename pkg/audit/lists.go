@@ -3,8 +3,8 @@ package audit
 import (
 	"strings"
 
-	"github.com/logd-io/logd/internal/erase"
-	"github.com/logd-io/logd/internal/files"
+	"github.com/logd-io/logd/internal/base/files"
+	"github.com/logd-io/logd/internal/clients/erase"
 )
 
 // marks are what editors put into a file besides its text. A shell's "$(cat heads)" drops the zero bytes of UTF-16, which leaves

@@ -3,7 +3,7 @@ package audit
 import (
 	"encoding/json"
 
-	"github.com/logd-io/logd/internal/erase"
+	"github.com/logd-io/logd/internal/clients/erase"
 )
 
 // Range is the offsets from its field First up to its field Next, which is exclusive.

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/logd-io/logd/internal/erase"
+	"github.com/logd-io/logd/internal/clients/erase"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
 )

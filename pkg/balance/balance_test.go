@@ -7,8 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
+	"github.com/logd-io/logd/internal/testutil/balancetest"
 	"github.com/logd-io/logd/pkg/balance"
-	"github.com/logd-io/logd/pkg/balance/balancetest"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

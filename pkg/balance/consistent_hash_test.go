@@ -8,8 +8,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil/balancetest"
 	"github.com/logd-io/logd/pkg/balance"
-	"github.com/logd-io/logd/pkg/balance/balancetest"
 )
 
 const keys = 10_000

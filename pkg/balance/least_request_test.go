@@ -9,8 +9,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil/balancetest"
 	"github.com/logd-io/logd/pkg/balance"
-	"github.com/logd-io/logd/pkg/balance/balancetest"
 )
 
 func load(c balance.Candidate) *atomic.Int64 { return c.(balancetest.Candidate).Load }

@@ -12,11 +12,11 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/logd-io/logd/internal/rpc/joberr"
-	"github.com/logd-io/logd/internal/rpc/recorderr"
+	"github.com/logd-io/logd/internal/wire/joberr"
+	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/internal/wire/recorderr"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/pkg/record"
 )
 
 // NewJob is a record for [Topic.Add]. All other fields are optional.

@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/logd-io/logd/internal/rpc/apiconf"
-	"github.com/logd-io/logd/internal/rpc/topiclist"
+	"github.com/logd-io/logd/internal/wire/apiconf"
+	"github.com/logd-io/logd/internal/wire/topiclist"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 )

@@ -16,8 +16,8 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/experimental"
 
-	"github.com/logd-io/logd/internal/rpc/batched"
-	"github.com/logd-io/logd/internal/rpc/buffers"
+	"github.com/logd-io/logd/internal/base/rpc/buffers"
+	"github.com/logd-io/logd/internal/wire/batched"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 

@@ -7,9 +7,9 @@ import (
 
 	"google.golang.org/grpc/status"
 
-	"github.com/logd-io/logd/internal/scan"
+	"github.com/logd-io/logd/internal/clients/scan"
+	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
-	"github.com/logd-io/logd/pkg/record"
 )
 
 // Consume calls fn with each record in order, starting at the given offset, and waits for more at the end of the log.

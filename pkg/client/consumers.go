@@ -3,11 +3,11 @@ package client
 import (
 	"context"
 
-	"github.com/logd-io/logd/internal/rpc/apiconf"
-	"github.com/logd-io/logd/internal/rpc/recorderr"
+	"github.com/logd-io/logd/internal/wire/apiconf"
+	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/internal/wire/recorderr"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/pkg/record"
 )
 
 // Cursors returns the cursors of a topic, sorted by name. An empty topic means all topics on which the

@@ -9,12 +9,12 @@ import (
 	"slices"
 	"time"
 
-	"github.com/logd-io/logd/internal/rpc/batched"
-	"github.com/logd-io/logd/internal/rpc/topiclist"
-	"github.com/logd-io/logd/internal/wait"
+	"github.com/logd-io/logd/internal/base/wait"
+	"github.com/logd-io/logd/internal/wire/batched"
+	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/internal/wire/topiclist"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/pkg/record"
 )
 
 // Cursor is a bookmark in a topic, which the cluster keeps for a program that handles one record after

@@ -8,10 +8,10 @@ import (
 	"math"
 	"sync"
 
-	"github.com/logd-io/logd/internal/scan"
+	"github.com/logd-io/logd/internal/clients/scan"
+	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/pkg/record"
 )
 
 // Batch is one or more records of a cursor, in order.

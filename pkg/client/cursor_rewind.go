@@ -3,8 +3,8 @@ package client
 import (
 	"context"
 
-	"github.com/logd-io/logd/internal/rpc/jobrange"
-	"github.com/logd-io/logd/internal/rpc/topiclist"
+	"github.com/logd-io/logd/internal/clients/jobrange"
+	"github.com/logd-io/logd/internal/wire/topiclist"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 

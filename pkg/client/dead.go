@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
-	"github.com/logd-io/logd/pkg/record"
 )
 
 // RedriveOptions are the options of [Queue.RedriveDead].

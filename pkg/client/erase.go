@@ -6,10 +6,10 @@ import (
 	"math"
 	"slices"
 
-	"github.com/logd-io/logd/internal/erase"
+	"github.com/logd-io/logd/internal/clients/erase"
+	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/pkg/record"
 )
 
 // IsErased reports whether r is the placeholder of an erased record. It has an offset, but no value or time. It keeps its

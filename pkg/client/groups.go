@@ -3,9 +3,9 @@ package client
 import (
 	"context"
 
-	"github.com/logd-io/logd/internal/rpc/jobrange"
+	"github.com/logd-io/logd/internal/clients/jobrange"
+	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
-	"github.com/logd-io/logd/pkg/record"
 )
 
 // Groups returns the Kafka groups that read a topic, with their lag in it, sorted by name. An empty topic means all groups

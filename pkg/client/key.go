@@ -6,7 +6,7 @@ import (
 	"iter"
 	"math"
 
-	"github.com/logd-io/logd/internal/scan"
+	"github.com/logd-io/logd/internal/clients/scan"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 

@@ -3,7 +3,7 @@ package client
 import (
 	"context"
 
-	"github.com/logd-io/logd/internal/rpc/placement"
+	"github.com/logd-io/logd/internal/wire/placement"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 

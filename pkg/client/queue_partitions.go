@@ -4,12 +4,12 @@ import (
 	"context"
 	"time"
 
-	"github.com/logd-io/logd/internal/rpc/jobrange"
-	"github.com/logd-io/logd/internal/rpc/topiclist"
-	"github.com/logd-io/logd/internal/syntax"
+	"github.com/logd-io/logd/internal/base/syntax"
+	"github.com/logd-io/logd/internal/clients/jobrange"
+	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/internal/wire/topiclist"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/pkg/record"
 )
 
 // Partition returns the queue in one partition of its topic. If the topic has several, the calls with offsets or keys need that.

@@ -9,8 +9,8 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/emptypb"
 
-	"github.com/logd-io/logd/internal/rpc/batched"
-	"github.com/logd-io/logd/internal/rpc/tokenerr"
+	"github.com/logd-io/logd/internal/wire/batched"
+	"github.com/logd-io/logd/internal/wire/tokenerr"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 

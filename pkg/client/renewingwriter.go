@@ -9,7 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/logd-io/logd/internal/rpc/tokenerr"
+	"github.com/logd-io/logd/internal/wire/tokenerr"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 

@@ -10,8 +10,8 @@ import (
 
 	"google.golang.org/grpc/resolver"
 
-	"github.com/logd-io/logd/internal/net/lookup"
-	"github.com/logd-io/logd/internal/wait"
+	"github.com/logd-io/logd/internal/base/net/lookup"
+	"github.com/logd-io/logd/internal/base/wait"
 )
 
 // How long a client waits before it looks a name up again. The pause grows from minLookupPause to maxLookupPause

@@ -9,7 +9,7 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/logd-io/logd/internal/files"
+	"github.com/logd-io/logd/internal/base/files"
 	"github.com/logd-io/logd/pkg/apierr"
 )
 

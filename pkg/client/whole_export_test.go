@@ -3,7 +3,7 @@ package client
 import (
 	"context"
 
-	"github.com/logd-io/logd/internal/scan"
+	"github.com/logd-io/logd/internal/clients/scan"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 

@@ -3,7 +3,7 @@ package client
 import (
 	"math"
 
-	"github.com/logd-io/logd/internal/settings/defaults"
+	"github.com/logd-io/logd/internal/base/defaults"
 )
 
 // sendWindow limits the records that a Producer has in flight.

@@ -12,8 +12,8 @@ import (
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc/status"
 
-	"github.com/logd-io/logd/internal/settings/defaults"
-	"github.com/logd-io/logd/internal/wait"
+	"github.com/logd-io/logd/internal/base/defaults"
+	"github.com/logd-io/logd/internal/base/wait"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/pkg/record"
 )
 
 // jobID names a job. A topic's only partition is 0, so its jobs keep their ids when it grows.

@@ -11,10 +11,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil/faultfs"
+	"github.com/logd-io/logd/internal/testutil/memfs"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/vfs"
-	"github.com/logd-io/logd/pkg/vfs/faultfs"
-	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
 // TruncateSuffix ends the segment that it cuts, so the next entry needs a new segment. On a full disk the call is

@@ -10,10 +10,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/internal/compressed"
+	"github.com/logd-io/logd/internal/base/compressed"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/memfs"
 	"github.com/logd-io/logd/pkg/commitlog"
-	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)

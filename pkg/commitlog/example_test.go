@@ -3,8 +3,8 @@ package commitlog_test
 import (
 	"fmt"
 
+	"github.com/logd-io/logd/internal/testutil/memfs"
 	"github.com/logd-io/logd/pkg/commitlog"
-	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
 // Entries are stored by index. Once the state machine has given their records offsets, readers find

@@ -10,10 +10,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil/faultfs"
+	"github.com/logd-io/logd/internal/testutil/memfs"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/vfs"
-	"github.com/logd-io/logd/pkg/vfs/faultfs"
-	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
 // On a full disk the offset index grows in memory, by any number of files, and records stay

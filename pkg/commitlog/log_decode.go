@@ -5,7 +5,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/logd-io/logd/internal/compressed"
+	"github.com/logd-io/logd/internal/base/compressed"
 )
 
 // This file turns compressed batches into records. Every read passes through it, unless it asks for the stored form.

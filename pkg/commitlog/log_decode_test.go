@@ -7,9 +7,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/internal/compressed"
+	"github.com/logd-io/logd/internal/base/compressed"
+	"github.com/logd-io/logd/internal/testutil/memfs"
 	"github.com/logd-io/logd/pkg/commitlog"
-	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
 // writeFrame appends a batch to topic 2 that claims to decode to size bytes.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/logd-io/logd/internal/wait"
+	"github.com/logd-io/logd/internal/base/wait"
 )
 
 // offsetIndex finds records by offset: it knows which batch has which offsets, and

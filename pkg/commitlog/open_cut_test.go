@@ -5,8 +5,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil/memfs"
 	"github.com/logd-io/logd/pkg/commitlog"
-	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
 // L2: one kill interrupts a cut (TruncateSuffix), and a second kill interrupts the Open that abandons the cut. If a

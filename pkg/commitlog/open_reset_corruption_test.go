@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/pkg/vfs/memfs"
+	"github.com/logd-io/logd/internal/testutil/memfs"
 )
 
 // A repair installs a checkpoint over a corrupt log that contradicts it, and a crash can come before the Reset.

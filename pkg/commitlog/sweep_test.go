@@ -8,9 +8,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil/faultfs"
+	"github.com/logd-io/logd/internal/testutil/memfs"
 	"github.com/logd-io/logd/pkg/commitlog"
-	"github.com/logd-io/logd/pkg/vfs/faultfs"
-	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
 // sweepAll removes all files that SetStart took out of the log.

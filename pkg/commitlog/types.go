@@ -6,7 +6,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/logd-io/logd/internal/settings/defaults"
+	"github.com/logd-io/logd/internal/base/defaults"
 	"github.com/logd-io/logd/pkg/vfs"
 )
 

@@ -9,10 +9,10 @@ import (
 	"sync"
 
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/internal/files"
-	"github.com/logd-io/logd/internal/wait"
+	"github.com/logd-io/logd/internal/base/files"
+	"github.com/logd-io/logd/internal/base/wait"
+	"github.com/logd-io/logd/internal/cluster/membership"
 	"github.com/logd-io/logd/pkg/agent"
-	"github.com/logd-io/logd/pkg/membership"
 	"github.com/logd-io/logd/pkg/proxy"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )

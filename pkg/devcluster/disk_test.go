@@ -8,12 +8,12 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/replica"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/faultfs"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/devcluster"
-	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/vfs"
-	"github.com/logd-io/logd/pkg/vfs/faultfs"
 )
 
 // A failed sync in one of Raft's goroutines ends the leader and nothing else in the process. Clients

@@ -16,12 +16,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/internal/replica"
+	"github.com/logd-io/logd/internal/replica/state/machine"
+	"github.com/logd-io/logd/internal/replica/store/datadir"
 	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/devcluster"
-	"github.com/logd-io/logd/pkg/replica"
-	"github.com/logd-io/logd/pkg/replica/datadir"
-	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
 // checkpoints returns the files of a node's checkpoints, oldest first.

@@ -1,6 +1,6 @@
 package devcluster
 
-import "github.com/logd-io/logd/pkg/replica"
+import "github.com/logd-io/logd/internal/replica"
 
 // Leader returns the running node that leads in the highest term. It returns nil if there is none,
 // if it is partitioned, or if another node knows of a later leader.

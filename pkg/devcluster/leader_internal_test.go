@@ -5,7 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/internal/replica"
 )
 
 func TestADeposedLeaderIsNotReturned(t *testing.T) {

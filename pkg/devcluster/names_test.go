@@ -9,8 +9,8 @@ import (
 
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/dnstest"
 	"github.com/logd-io/logd/pkg/devcluster"
-	"github.com/logd-io/logd/pkg/discovery/dns/dnstest"
 )
 
 // Nodes that advertise host names elect a leader, and the proxy finds it, while no nameserver responds.

@@ -6,7 +6,7 @@ import (
 	"io/fs"
 	"strings"
 
-	"github.com/logd-io/logd/internal/files"
+	"github.com/logd-io/logd/internal/base/files"
 )
 
 // legacyHeader begins a policy from before the action manage.

@@ -5,9 +5,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
-	"github.com/logd-io/logd/pkg/record"
-	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/internal/replica/state/entry"
+	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
+	"github.com/logd-io/logd/internal/wire/record"
 )
 
 func TestLogAppendTimeIsCopiedOrStopsItsTopic(t *testing.T) {

@@ -5,9 +5,9 @@ import (
 	"maps"
 	"slices"
 
-	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
-	"github.com/logd-io/logd/pkg/record"
-	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/internal/replica/state/entry"
+	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
+	"github.com/logd-io/logd/internal/wire/record"
 )
 
 // needsExtendedName reports whether a target below format 4 cannot store the name of a consumer or its topic.

@@ -6,10 +6,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/internal/replica/state/entry"
+	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
+	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/pkg/client"
-	"github.com/logd-io/logd/pkg/record"
-	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
 // forcePromote promotes the target site by force, as if the source site were lost.

@@ -4,9 +4,9 @@ import (
 	"context"
 	"slices"
 
-	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
-	"github.com/logd-io/logd/pkg/record"
-	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/internal/replica/state/entry"
+	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
+	"github.com/logd-io/logd/internal/wire/record"
 )
 
 // This file moves copies past the records that the source has deleted. DESIGN.md has the reasons.

@@ -5,7 +5,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
-	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 )
 
 // The mirror reads this far ahead while the target commits. A message has about 256 KiB, plus the rest of an atomic batch

@@ -9,10 +9,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/largetest"
-	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
-	"github.com/logd-io/logd/pkg/replica/entry"
+	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 )
 
 func (s *site) produceLarge(topic string, size int) {

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"strings"
 
-	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
-	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/internal/replica/state/entry"
+	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 )
 
 // The functions of this file describe why a promotion would not do what the operator expects, although the

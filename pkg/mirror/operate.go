@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
-	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/internal/replica/state/entry"
+	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 )
 
 // ErrIncomplete refuses a promotion that may lose records, or that meets one of the obstacles in obstacles.go.

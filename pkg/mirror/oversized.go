@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 )
 

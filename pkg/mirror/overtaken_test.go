@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 )
 
 // openSession returns a mirror that has surveyed the sites, and its stream.

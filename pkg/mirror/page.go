@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/logd-io/logd/internal/observe/adminpage"
-	"github.com/logd-io/logd/internal/syntax"
+	"github.com/logd-io/logd/internal/base/syntax"
+	"github.com/logd-io/logd/internal/process/adminpage"
 )
 
 // shownTopics is how many topics the page lists.

@@ -8,9 +8,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/logd-io/logd/internal/observe/adminpage"
-	"github.com/logd-io/logd/pkg/certwatch"
-	"github.com/logd-io/logd/pkg/telemetry"
+	"github.com/logd-io/logd/internal/process/adminpage"
+	"github.com/logd-io/logd/internal/process/certwatch"
+	"github.com/logd-io/logd/internal/process/telemetry"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 

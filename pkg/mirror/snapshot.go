@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"slices"
 
-	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
-	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/internal/replica/state/entry"
+	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 )
 
 // The refusals of a snapshot that only another mirror causes.

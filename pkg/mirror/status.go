@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/logd-io/logd/internal/observe/events"
-	"github.com/logd-io/logd/pkg/record"
-	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/internal/base/observe/events"
+	"github.com/logd-io/logd/internal/replica/state/entry"
+	"github.com/logd-io/logd/internal/wire/record"
 )
 
 // maxProblems bounds a list of problems. Each TopicStatus still reports its topic's problem.

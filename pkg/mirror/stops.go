@@ -3,9 +3,9 @@ package mirror
 import (
 	"context"
 
-	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
-	"github.com/logd-io/logd/pkg/record"
-	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/internal/replica/state/entry"
+	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
+	"github.com/logd-io/logd/internal/wire/record"
 )
 
 // stopCursor is the name of a cursor, called a stop, that the mirror stores in a copy. A stop records that the source

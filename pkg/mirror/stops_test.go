@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/logd-io/logd/config"
-	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/pkg/client"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )

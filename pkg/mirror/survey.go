@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
-	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/internal/replica/state/entry"
+	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 )
 
 // A survey describes all topics, cursors and queues. These lengthen the time between surveys, so that surveys take

@@ -4,9 +4,9 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/logd-io/logd/internal/rpc/apiconf"
-	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
-	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/internal/wire/apiconf"
+	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
+	"github.com/logd-io/logd/internal/wire/record"
 )
 
 var errOpenTransactions = errors.New("the source has open Kafka transactions, which a promotion would abort; " +

@@ -10,10 +10,10 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/logd-io/logd/internal/limits/throttle"
-	"github.com/logd-io/logd/internal/net/netlimit"
+	"github.com/logd-io/logd/internal/base/limits/throttle"
+	"github.com/logd-io/logd/internal/base/net/netlimit"
+	"github.com/logd-io/logd/internal/proxy/protocols/forward"
 	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/pkg/proxy/forward"
 )
 
 // overloadRetryAfter is how long a client that hit a limit is asked to wait.

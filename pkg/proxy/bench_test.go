@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/tlstest"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
-	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
 
 // BenchmarkProduce measures a whole proxy (listener, limits, metrics and forwarder) in front of a leader that

@@ -9,8 +9,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/logd-io/logd/internal/observe/loglimit"
-	"github.com/logd-io/logd/pkg/proxy/internal/kafka"
+	"github.com/logd-io/logd/internal/base/observe/loglimit"
+	"github.com/logd-io/logd/internal/proxy/protocols/kafka"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 

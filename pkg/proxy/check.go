@@ -2,11 +2,11 @@ package proxy
 
 import (
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/internal/net/revoked"
-	"github.com/logd-io/logd/internal/settings/named"
-	"github.com/logd-io/logd/pkg/proxy/internal/oidc"
-	"github.com/logd-io/logd/pkg/proxy/tokens"
-	"github.com/logd-io/logd/pkg/registrar"
+	"github.com/logd-io/logd/internal/base/net/revoked"
+	"github.com/logd-io/logd/internal/cluster/registrar"
+	"github.com/logd-io/logd/internal/process/named"
+	"github.com/logd-io/logd/internal/proxy/auth/oidc"
+	"github.com/logd-io/logd/internal/proxy/auth/tokens"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
-	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
+	"github.com/logd-io/logd/internal/testutil/tlstest"
 )
 
 func TestAProxyThatAdmitsTLS12OffersNodesOnlyTLS13(t *testing.T) {

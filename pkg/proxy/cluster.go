@@ -6,10 +6,10 @@ import (
 
 	"github.com/google/uuid"
 
-	"github.com/logd-io/logd/internal/files"
-	"github.com/logd-io/logd/internal/observe/events"
-	"github.com/logd-io/logd/pkg/proxy/control"
-	"github.com/logd-io/logd/pkg/proxy/route"
+	"github.com/logd-io/logd/internal/base/files"
+	"github.com/logd-io/logd/internal/base/observe/events"
+	"github.com/logd-io/logd/internal/proxy/routing/control"
+	"github.com/logd-io/logd/internal/proxy/routing/route"
 )
 
 // clusterFile is the file in data_dir whose one line is the uuid of the last served cluster.

@@ -5,8 +5,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/logd-io/logd/pkg/proxy/internal/oidc"
-	"github.com/logd-io/logd/pkg/proxy/tokens"
+	"github.com/logd-io/logd/internal/proxy/auth/oidc"
+	"github.com/logd-io/logd/internal/proxy/auth/tokens"
 )
 
 // openTokens loads the token file and the issuers, if the listener has them. keysDir keeps the issuers' keys.

@@ -9,8 +9,8 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/tlstest"
 	"github.com/logd-io/logd/pkg/tlsconf"
-	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
 
 // Many clients connect at the same moment, and each succeeds at its first attempt.

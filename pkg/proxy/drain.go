@@ -10,8 +10,8 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/logd-io/logd/internal/observe/events"
-	"github.com/logd-io/logd/internal/wait"
+	"github.com/logd-io/logd/internal/base/observe/events"
+	"github.com/logd-io/logd/internal/base/wait"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 )

@@ -18,10 +18,10 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/tlstest"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/proxy"
-	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
 
 // awaitListenerClosed waits until nothing listens at addr any more.

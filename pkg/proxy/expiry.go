@@ -7,9 +7,9 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
-	"github.com/logd-io/logd/internal/rpc/rpcserver"
-	"github.com/logd-io/logd/internal/rpc/tokenerr"
-	"github.com/logd-io/logd/pkg/proxy/internal/caller"
+	"github.com/logd-io/logd/internal/base/rpc/rpcserver"
+	"github.com/logd-io/logd/internal/proxy/auth/caller"
+	"github.com/logd-io/logd/internal/wire/tokenerr"
 )
 
 // streamUntilExpired ends a stream whose token expires, so that its client can continue on a new one (J5). The HTTP API

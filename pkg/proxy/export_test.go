@@ -8,7 +8,7 @@ import (
 	"google.golang.org/grpc/codes"
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 
-	"github.com/logd-io/logd/pkg/proxy/route"
+	"github.com/logd-io/logd/internal/proxy/routing/route"
 )
 
 // UpstreamSeries counts one call for each of n nodes, with one node in the table at a time. It returns the

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
 
-	"github.com/logd-io/logd/pkg/proxy/httpdoor"
+	"github.com/logd-io/logd/internal/proxy/protocols/httpdoor"
 )
 
 // Limits on what a client may send before its first request is known.

@@ -14,9 +14,9 @@ import (
 
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/tlstest"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/proxy"
-	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
 
 // startNodeAndProxy returns a node and a running proxy with the test's registry and logger. tweak changes

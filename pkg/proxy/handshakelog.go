@@ -6,7 +6,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/logd-io/logd/internal/net/netlimit"
+	"github.com/logd-io/logd/internal/base/net/netlimit"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 

@@ -7,9 +7,9 @@ import (
 	"google.golang.org/grpc/health"
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 
+	"github.com/logd-io/logd/internal/proxy/routing/route"
+	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
-	"github.com/logd-io/logd/pkg/proxy/route"
-	"github.com/logd-io/logd/pkg/record"
 )
 
 // newHealth returns a health service that reports NOT_SERVING. The library's own begins with SERVING, and a

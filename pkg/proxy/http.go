@@ -6,9 +6,9 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/logd-io/logd/internal/net/netlimit"
-	"github.com/logd-io/logd/pkg/proxy/httpdoor"
-	"github.com/logd-io/logd/pkg/proxy/inproc"
+	"github.com/logd-io/logd/internal/base/net/netlimit"
+	"github.com/logd-io/logd/internal/proxy/protocols/httpdoor"
+	"github.com/logd-io/logd/internal/proxy/protocols/inproc"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 

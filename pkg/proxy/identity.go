@@ -12,14 +12,14 @@ import (
 	"google.golang.org/grpc/peer"
 
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/internal/limits/membudget"
-	"github.com/logd-io/logd/internal/net/netlimit"
-	"github.com/logd-io/logd/internal/rpc/rpcserver"
+	"github.com/logd-io/logd/internal/base/limits/membudget"
+	"github.com/logd-io/logd/internal/base/net/netlimit"
+	"github.com/logd-io/logd/internal/base/rpc/rpcserver"
+	"github.com/logd-io/logd/internal/process/telemetry"
+	"github.com/logd-io/logd/internal/proxy/auth/caller"
+	"github.com/logd-io/logd/internal/proxy/auth/tokens"
+	"github.com/logd-io/logd/internal/proxy/protocols/forward"
 	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/pkg/proxy/forward"
-	"github.com/logd-io/logd/pkg/proxy/internal/caller"
-	"github.com/logd-io/logd/pkg/proxy/tokens"
-	"github.com/logd-io/logd/pkg/telemetry"
 )
 
 // Anyone may check the proxy's health, so those calls cannot use the clients' memory.

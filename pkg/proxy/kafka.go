@@ -12,11 +12,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/internal/net/netlimit"
-	"github.com/logd-io/logd/pkg/proxy/internal/caller"
-	"github.com/logd-io/logd/pkg/proxy/internal/kafka"
-	"github.com/logd-io/logd/pkg/proxy/route"
-	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/internal/base/net/netlimit"
+	"github.com/logd-io/logd/internal/proxy/auth/caller"
+	"github.com/logd-io/logd/internal/proxy/protocols/kafka"
+	"github.com/logd-io/logd/internal/proxy/routing/route"
+	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 

@@ -23,14 +23,14 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/internal/limits/throttle/throttletest"
+	"github.com/logd-io/logd/internal/base/limits/throttle/throttletest"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/http2test"
+	"github.com/logd-io/logd/internal/testutil/tlstest"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/proxy"
 	"github.com/logd-io/logd/pkg/tlsconf"
-	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
 
 // startWithLimits returns a node and a proxy with custom limits.

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/internal/files"
-	"github.com/logd-io/logd/internal/net/netlimit"
+	"github.com/logd-io/logd/internal/base/files"
+	"github.com/logd-io/logd/internal/base/net/netlimit"
 )
 
 // PlaintextError refuses to serve without TLS on an address that other machines can reach.

@@ -5,8 +5,8 @@ import (
 
 	"google.golang.org/grpc/metadata"
 
-	"github.com/logd-io/logd/pkg/proxy/relay"
-	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/internal/proxy/calls/relay"
+	"github.com/logd-io/logd/internal/wire/record"
 )
 
 // clientHeaders are the logd- headers that clients may send. Only a proxy may set any other, including headers that

@@ -11,13 +11,13 @@ import (
 	reflectionv1 "google.golang.org/grpc/reflection/grpc_reflection_v1"
 	reflectionv1alpha "google.golang.org/grpc/reflection/grpc_reflection_v1alpha"
 
-	"github.com/logd-io/logd/internal/net/netlimit"
-	"github.com/logd-io/logd/internal/observe/series"
+	"github.com/logd-io/logd/internal/base/net/netlimit"
+	"github.com/logd-io/logd/internal/base/observe/series"
+	"github.com/logd-io/logd/internal/process/telemetry"
+	"github.com/logd-io/logd/internal/proxy/calls/relay"
+	"github.com/logd-io/logd/internal/proxy/protocols/forward"
+	"github.com/logd-io/logd/internal/proxy/routing/route"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
-	"github.com/logd-io/logd/pkg/proxy/forward"
-	"github.com/logd-io/logd/pkg/proxy/relay"
-	"github.com/logd-io/logd/pkg/proxy/route"
-	"github.com/logd-io/logd/pkg/telemetry"
 )
 
 // metrics counts the calls of clients. Labels are bounded: methods that are not the proxy's own are "other",

@@ -11,10 +11,10 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 
+	"github.com/logd-io/logd/internal/process/telemetry"
+	"github.com/logd-io/logd/internal/proxy/routing/route"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/pkg/proxy/route"
-	"github.com/logd-io/logd/pkg/telemetry"
 )
 
 // The metrics distinguish a refusal for the caller's own rate from one for overload, whether the proxy or a

@@ -8,10 +8,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/pkg/discovery/dns/dnstest"
-	"github.com/logd-io/logd/pkg/discovery/zk/zktest"
+	"github.com/logd-io/logd/internal/testutil/dnstest"
+	"github.com/logd-io/logd/internal/testutil/tlstest"
+	"github.com/logd-io/logd/internal/testutil/zktest"
 	"github.com/logd-io/logd/pkg/proxy"
-	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
 
 // With every kind of discovery, a proxy finds nodes by their names even if the first nameserver is silent.

@@ -4,9 +4,9 @@ import (
 	"slices"
 	"strings"
 
-	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
-	"github.com/logd-io/logd/pkg/proxy/httpdoor"
-	"github.com/logd-io/logd/pkg/proxy/upstream"
+	"github.com/logd-io/logd/internal/proxy/protocols/httpdoor"
+	"github.com/logd-io/logd/internal/proxy/routing/upstream"
+	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 )
 
 // healthOfNodes returns the state of each peer, sorted by name. A maxLag of 0 means no limit.

@@ -5,8 +5,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
-	"github.com/logd-io/logd/pkg/proxy/httpdoor"
+	"github.com/logd-io/logd/internal/proxy/protocols/httpdoor"
+	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 )
 
 func TestHealthListsThePeers(t *testing.T) {

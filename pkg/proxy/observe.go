@@ -9,13 +9,13 @@ import (
 
 	dto "github.com/prometheus/client_model/go"
 
-	"github.com/logd-io/logd/internal/limits/throttle"
-	"github.com/logd-io/logd/internal/observe/events"
-	"github.com/logd-io/logd/internal/observe/series"
-	"github.com/logd-io/logd/internal/wait"
-	"github.com/logd-io/logd/pkg/proxy/forward"
-	"github.com/logd-io/logd/pkg/proxy/route"
-	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/internal/base/limits/throttle"
+	"github.com/logd-io/logd/internal/base/observe/events"
+	"github.com/logd-io/logd/internal/base/observe/series"
+	"github.com/logd-io/logd/internal/base/wait"
+	"github.com/logd-io/logd/internal/proxy/protocols/forward"
+	"github.com/logd-io/logd/internal/proxy/routing/route"
+	"github.com/logd-io/logd/internal/wire/record"
 )
 
 const (

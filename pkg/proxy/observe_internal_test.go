@@ -8,7 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/internal/observe/adminpage"
+	"github.com/logd-io/logd/internal/process/adminpage"
 )
 
 // Rates and durations cover the time between two samples, and only the node's own calls.

@@ -9,10 +9,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/logd-io/logd/internal/observe/adminpage"
+	"github.com/logd-io/logd/internal/process/adminpage"
+	"github.com/logd-io/logd/internal/proxy/routing/upstream"
+	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/pkg/proxy/upstream"
-	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 

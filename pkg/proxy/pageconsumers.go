@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/logd-io/logd/internal/observe/adminpage"
+	"github.com/logd-io/logd/internal/process/adminpage"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 )

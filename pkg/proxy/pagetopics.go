@@ -7,11 +7,11 @@ import (
 	"sync"
 	"time"
 
-	"github.com/logd-io/logd/internal/observe/adminpage"
-	"github.com/logd-io/logd/internal/rpc/apiconf"
+	"github.com/logd-io/logd/internal/process/adminpage"
+	"github.com/logd-io/logd/internal/wire/apiconf"
+	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/pkg/record"
 )
 
 // extentTimeout is how long the page waits for the offsets of a topic.

@@ -14,10 +14,10 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
-	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/internal/proxy/calls/relay"
+	"github.com/logd-io/logd/internal/proxy/routing/route"
+	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/pkg/proxy/relay"
-	"github.com/logd-io/logd/pkg/proxy/route"
 )
 
 // methodPattern matches the method names that may pass. It is strict, so that a node parses a name as the proxy did.

@@ -14,10 +14,10 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/logd-io/logd/internal/testutil"
-	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/internal/testutil/tlstest"
+	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/proxy"
-	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
 
 var bidi = &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}

@@ -5,8 +5,8 @@ import (
 	"net"
 	"time"
 
-	"github.com/logd-io/logd/internal/net/netlimit"
-	"github.com/logd-io/logd/internal/observe/loglimit"
+	"github.com/logd-io/logd/internal/base/net/netlimit"
+	"github.com/logd-io/logd/internal/base/observe/loglimit"
 )
 
 // cutLogRule limits the lines about clients that were cut off, since a network fault cuts off many at once.

@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/internal/observe/series"
+	"github.com/logd-io/logd/internal/base/observe/series"
 )
 
 func TestOnlyClientsOnOtherMachinesHaveTimeouts(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/internal/limits/throttle/throttletest"
+	"github.com/logd-io/logd/internal/base/limits/throttle/throttletest"
 	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )

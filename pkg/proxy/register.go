@@ -6,7 +6,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/logd-io/logd/pkg/registrar"
+	"github.com/logd-io/logd/internal/cluster/registrar"
 )
 
 // openRegister prepares the registration of the listener in ZooKeeper, if it is configured.

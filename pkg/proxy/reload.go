@@ -4,8 +4,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/internal/limits/throttle"
-	"github.com/logd-io/logd/internal/settings/reload"
+	"github.com/logd-io/logd/internal/base/limits/throttle"
+	"github.com/logd-io/logd/internal/process/reload"
 )
 
 // Reload applies the reloadable settings of the configuration that load returns, and reads certificates and

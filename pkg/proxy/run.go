@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/logd-io/logd/internal/wait"
+	"github.com/logd-io/logd/internal/base/wait"
 )
 
 // part is a goroutine of Run.

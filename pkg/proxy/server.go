@@ -15,14 +15,14 @@ import (
 	"google.golang.org/grpc/reflection"
 
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/internal/limits/membudget"
-	"github.com/logd-io/logd/internal/limits/throttle"
-	"github.com/logd-io/logd/internal/net/netlimit"
-	"github.com/logd-io/logd/internal/observe/loglimit"
-	"github.com/logd-io/logd/internal/rpc/rpcserver"
-	"github.com/logd-io/logd/internal/rpc/services"
-	"github.com/logd-io/logd/internal/wait"
-	"github.com/logd-io/logd/pkg/proxy/relay"
+	"github.com/logd-io/logd/internal/base/limits/membudget"
+	"github.com/logd-io/logd/internal/base/limits/throttle"
+	"github.com/logd-io/logd/internal/base/net/netlimit"
+	"github.com/logd-io/logd/internal/base/observe/loglimit"
+	"github.com/logd-io/logd/internal/base/rpc/rpcserver"
+	"github.com/logd-io/logd/internal/base/rpc/services"
+	"github.com/logd-io/logd/internal/base/wait"
+	"github.com/logd-io/logd/internal/proxy/calls/relay"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/testutil"
-	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
+	"github.com/logd-io/logd/internal/testutil/tlstest"
 )
 
 func TestCorruptFilesInTheDataDirectoryAreReplaced(t *testing.T) {

@@ -6,8 +6,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/internal/observe/series"
-	"github.com/logd-io/logd/internal/settings/named"
+	"github.com/logd-io/logd/internal/base/observe/series"
+	"github.com/logd-io/logd/internal/process/named"
 	"github.com/logd-io/logd/pkg/discovery"
 	"github.com/logd-io/logd/pkg/discovery/dns"
 	"github.com/logd-io/logd/pkg/discovery/serf"

@@ -10,9 +10,9 @@ import (
 
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/testutil"
-	"github.com/logd-io/logd/pkg/discovery/zk/zktest"
+	"github.com/logd-io/logd/internal/testutil/tlstest"
+	"github.com/logd-io/logd/internal/testutil/zktest"
 	"github.com/logd-io/logd/pkg/proxy"
-	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
 
 // A proxy is ready once a node is registered, and keeps working when ZooKeeper is gone. ZooKeeper's failures

@@ -9,11 +9,11 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/logd-io/logd/internal/observe/events"
-	"github.com/logd-io/logd/pkg/proxy/control"
-	"github.com/logd-io/logd/pkg/proxy/route"
-	"github.com/logd-io/logd/pkg/proxy/upstream"
-	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/internal/base/observe/events"
+	"github.com/logd-io/logd/internal/proxy/routing/control"
+	"github.com/logd-io/logd/internal/proxy/routing/route"
+	"github.com/logd-io/logd/internal/proxy/routing/upstream"
+	"github.com/logd-io/logd/internal/wire/record"
 )
 
 // Event is an entry of /api/events.

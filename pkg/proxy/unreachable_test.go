@@ -12,8 +12,8 @@ import (
 
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/tlstest"
 	"github.com/logd-io/logd/pkg/proxy"
-	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
 
 func TestAProxySaysWhyItCannotConnect(t *testing.T) {

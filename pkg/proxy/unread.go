@@ -9,9 +9,9 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/peer"
 
-	"github.com/logd-io/logd/internal/limits/membudget"
-	"github.com/logd-io/logd/internal/net/netlimit"
-	"github.com/logd-io/logd/internal/rpc/rpcserver"
+	"github.com/logd-io/logd/internal/base/limits/membudget"
+	"github.com/logd-io/logd/internal/base/net/netlimit"
+	"github.com/logd-io/logd/internal/base/rpc/rpcserver"
 	"github.com/logd-io/logd/pkg/apierr"
 )
 

@@ -19,7 +19,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/logd-io/logd/internal/files"
+	"github.com/logd-io/logd/internal/base/files"
 )
 
 // The default validity of certificates. Its start is backdated by a day, for peers whose clocks are behind.

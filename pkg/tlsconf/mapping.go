@@ -6,7 +6,7 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/logd-io/logd/internal/net/spiffe"
+	"github.com/logd-io/logd/internal/base/net/spiffe"
 )
 
 // Mapping gives roles to standard SPIFFE ids, such as spiffe://example.org/ns/shop/sa/web. The zero value maps none.

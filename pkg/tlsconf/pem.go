@@ -10,7 +10,7 @@ import (
 	"os"
 	"strings"
 
-	"github.com/logd-io/logd/internal/files"
+	"github.com/logd-io/logd/internal/base/files"
 )
 
 // readCAs returns the certificates in a file of CAs. There is at least one.

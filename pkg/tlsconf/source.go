@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/logd-io/logd/internal/observe/errline"
+	"github.com/logd-io/logd/internal/base/observe/errline"
 )
 
 // Files names the PEM files of one certificate holder.

@@ -7,9 +7,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil/faultfs"
+	"github.com/logd-io/logd/internal/testutil/memfs"
 	"github.com/logd-io/logd/pkg/vfs"
-	"github.com/logd-io/logd/pkg/vfs/faultfs"
-	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
 // Whatever step fails, the error shows whether the file is still the old one. A caller that finds a full disk

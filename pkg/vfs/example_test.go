@@ -3,8 +3,8 @@ package vfs_test
 import (
 	"fmt"
 
+	"github.com/logd-io/logd/internal/testutil/memfs"
 	"github.com/logd-io/logd/pkg/vfs"
-	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
 // A test writes to a filesystem in memory, cuts its power, and reads the files.

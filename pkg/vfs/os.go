@@ -10,7 +10,7 @@ import (
 	"sort"
 	"syscall"
 
-	"github.com/logd-io/logd/internal/files"
+	"github.com/logd-io/logd/internal/base/files"
 )
 
 // OS is the filesystem of the operating system. The zero value is ready to use.

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"io"
 
-	"github.com/logd-io/logd/internal/files"
+	"github.com/logd-io/logd/internal/base/files"
 )
 
 // ErrLocked is returned by [FS.Lock] if another process, or another caller in this one, holds the

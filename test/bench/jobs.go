@@ -10,9 +10,9 @@ import (
 
 	"google.golang.org/grpc/metadata"
 
+	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
-	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/test/harness"
 )
 

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/logd-io/logd/internal/replica/store/bucket/s3/s3test"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
-	"github.com/logd-io/logd/pkg/replica/bucket/s3/s3test"
 	"github.com/logd-io/logd/test/harness"
 )
 

@@ -10,8 +10,8 @@ import (
 	"runtime"
 	"time"
 
+	"github.com/logd-io/logd/internal/replica"
 	"github.com/logd-io/logd/pkg/commitlog"
-	"github.com/logd-io/logd/pkg/replica"
 	"github.com/logd-io/logd/pkg/vfs"
 )
 

@@ -10,9 +10,9 @@ import (
 
 	"google.golang.org/grpc"
 
-	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
-	"github.com/logd-io/logd/pkg/membership"
-	"github.com/logd-io/logd/pkg/membership/membershiptest"
+	"github.com/logd-io/logd/internal/cluster/membership"
+	"github.com/logd-io/logd/internal/cluster/membership/membershiptest"
+	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/test/bench/internal/work"
 	"github.com/logd-io/logd/test/harness"
 )

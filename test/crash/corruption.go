@@ -6,8 +6,8 @@ import (
 	"path"
 	"strings"
 
+	"github.com/logd-io/logd/internal/replica/consensus/raftstore"
 	"github.com/logd-io/logd/pkg/commitlog"
-	"github.com/logd-io/logd/pkg/raftstore"
 )
 
 // corrupt flips bits in the files that a workload left, in which everything is acknowledged. Each read must then return

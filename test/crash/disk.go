@@ -6,8 +6,8 @@ import (
 	"sync"
 	"syscall"
 
+	"github.com/logd-io/logd/internal/testutil/memfs"
 	"github.com/logd-io/logd/pkg/vfs"
-	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
 // disk is a memfs that can simulate a full disk, I/O errors, and operations that falsely report success. It tracks

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/logd-io/logd/pkg/vfs/memfs"
+	"github.com/logd-io/logd/internal/testutil/memfs"
 )
 
 // limits say how much of a workload is enumerated.

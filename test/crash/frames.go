@@ -3,7 +3,7 @@ package main
 import (
 	"bytes"
 
-	"github.com/logd-io/logd/internal/compressed"
+	"github.com/logd-io/logd/internal/base/compressed"
 )
 
 // Some entries end with a Zstandard frame, which their last batch publishes. The frame depends only on the entry's first bytes,

@@ -17,14 +17,14 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/logd-io/logd/internal/replica"
+	"github.com/logd-io/logd/internal/replica/leader/dispatch"
+	"github.com/logd-io/logd/internal/replica/state/entry"
+	"github.com/logd-io/logd/internal/replica/state/jobs"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/memfs"
+	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
-	"github.com/logd-io/logd/pkg/record"
-	"github.com/logd-io/logd/pkg/replica"
-	"github.com/logd-io/logd/pkg/replica/dispatch"
-	"github.com/logd-io/logd/pkg/replica/entry"
-	"github.com/logd-io/logd/pkg/replica/jobs"
-	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
 var mail = record.Consumer{Topic: record.DefaultTopic, Name: "mail", Queue: true}

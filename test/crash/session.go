@@ -10,9 +10,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/logd-io/logd/internal/replica/consensus/raftstore"
+	"github.com/logd-io/logd/internal/testutil/memfs"
 	"github.com/logd-io/logd/pkg/commitlog"
-	"github.com/logd-io/logd/pkg/raftstore"
-	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
 // config is what all sessions of one workload share.

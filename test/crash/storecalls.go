@@ -7,9 +7,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/logd-io/logd/internal/replica/consensus/raftstore"
+	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/pkg/commitlog"
-	"github.com/logd-io/logd/pkg/raftstore"
-	"github.com/logd-io/logd/pkg/record"
 )
 
 func (s *session) vote() error {

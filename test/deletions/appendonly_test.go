@@ -3,8 +3,8 @@ package deletions
 import (
 	"slices"
 
+	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
-	"github.com/logd-io/logd/pkg/record"
 )
 
 // This file has the rules of docs/guides/audit.md: "Records leave only by the topic's age or by an erasure".

@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
-	"github.com/logd-io/logd/pkg/record"
 )
 
 // check compares the cluster with the model. Where the manual leaves a choice, the model then follows the cluster.

@@ -18,14 +18,14 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/internal/cluster/membership"
+	"github.com/logd-io/logd/internal/process/telemetry"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/memfs"
+	"github.com/logd-io/logd/internal/testutil/tlstest"
 	"github.com/logd-io/logd/pkg/agent"
 	"github.com/logd-io/logd/pkg/client"
-	"github.com/logd-io/logd/pkg/membership"
-	"github.com/logd-io/logd/pkg/telemetry"
 	"github.com/logd-io/logd/pkg/tlsconf"
-	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
-	"github.com/logd-io/logd/pkg/vfs/memfs"
 )
 
 // principal makes all calls.

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/internal/wire/record"
 )
 
 // This file has the rules of "Compacted topics" in docs/reference/kafka.md, which hold from format 5 on.

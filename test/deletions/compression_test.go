@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/internal/testutil"
-	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/internal/wire/record"
 )
 
 // Compression has no rule about records: it "changes how new records are stored, and nothing about which are kept". This file

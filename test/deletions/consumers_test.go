@@ -5,12 +5,12 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/logd-io/logd/internal/rpc/jobrange"
-	"github.com/logd-io/logd/internal/syntax"
+	"github.com/logd-io/logd/internal/base/syntax"
+	"github.com/logd-io/logd/internal/clients/jobrange"
+	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"
-	"github.com/logd-io/logd/pkg/record"
 )
 
 // This file has the calls about queues and cursors, each with its effect on the model.

@@ -5,10 +5,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"
-	"github.com/logd-io/logd/pkg/record"
 )
 
 // This file has the rules for a partition that loses records, from "Keys in several partitions" in docs/reference/limits.md

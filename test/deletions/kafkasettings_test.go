@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/internal/wire/record"
 )
 
 // This file says what Kafka's settings mean. The quotes are from docs/reference/kafka.md.

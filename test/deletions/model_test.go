@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
-	"github.com/logd-io/logd/pkg/record"
 )
 
 // model is what the cluster should hold. It uses the product's configurations as plain data, and calls none of their methods.

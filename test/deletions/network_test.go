@@ -10,8 +10,8 @@ import (
 
 	"google.golang.org/grpc/test/bufconn"
 
-	"github.com/logd-io/logd/internal/wait"
-	"github.com/logd-io/logd/pkg/membership"
+	"github.com/logd-io/logd/internal/base/wait"
+	"github.com/logd-io/logd/internal/cluster/membership"
 )
 
 // network carries connections and gossip in memory. A real socket would stop virtual time.

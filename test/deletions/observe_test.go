@@ -8,10 +8,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"
-	"github.com/logd-io/logd/pkg/record"
 )
 
 // seenTopic is all that a client can read of a topic.

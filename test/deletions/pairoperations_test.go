@@ -3,7 +3,7 @@ package deletions
 import (
 	"time"
 
-	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/internal/wire/record"
 )
 
 // In a pair, the protection guards something in the topic subject, with the key ownKey or the name ownConsumer. An operation

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
-	"github.com/logd-io/logd/pkg/record"
 )
 
 // protection is a setting or a guarantee that keeps something. setUp brings a new topic into a state in which it applies.

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/internal/wire/record"
 )
 
 // This file has the rules of docs/guides/partitions.md. All other rules treat a partition as a topic.

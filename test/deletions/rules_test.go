@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
-	"github.com/logd-io/logd/pkg/record"
 )
 
 // This file says what the cluster may and must delete by itself. The quotes give the rules of topics.md, keys.md and

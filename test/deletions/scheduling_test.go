@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
-	"github.com/logd-io/logd/pkg/record"
 )
 
 // This file has the rules of docs/guides/scheduling.md.

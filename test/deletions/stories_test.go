@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/internal/wire/record"
 )
 
 // stories lead a new topic to states that random steps seldom reach. They assert nothing: the model judges each call. A

@@ -6,10 +6,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"
-	"github.com/logd-io/logd/pkg/record"
 )
 
 // This file has the calls and rules of "Unique jobs" in docs/guides/scheduling.md, and what a redrive may do to a key.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/internal/wire/record"
 )
 
 // This file has the manual's rules for the voters' files: "retain" and "topic" in docs/ops/configuration.md.

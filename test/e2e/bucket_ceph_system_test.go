@@ -17,9 +17,9 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/logd-io/logd/internal/replica/store/bucket"
+	"github.com/logd-io/logd/internal/replica/store/bucket/s3"
 	"github.com/logd-io/logd/internal/testutil"
-	"github.com/logd-io/logd/pkg/replica/bucket"
-	"github.com/logd-io/logd/pkg/replica/bucket/s3"
 	"github.com/logd-io/logd/test/harness"
 )
 

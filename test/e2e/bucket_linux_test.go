@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/logd-io/logd/pkg/replica/bucket/s3/s3test"
+	"github.com/logd-io/logd/internal/replica/store/bucket/s3/s3test"
 	"github.com/logd-io/logd/test/harness"
 )
 

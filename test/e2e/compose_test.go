@@ -30,9 +30,9 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/tlstest"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/tlsconf"
-	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 	"github.com/logd-io/logd/test/harness"
 )
 

@@ -12,7 +12,7 @@ import (
 
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/testutil"
-	"github.com/logd-io/logd/pkg/discovery/dns/dnstest"
+	"github.com/logd-io/logd/internal/testutil/dnstest"
 	"github.com/logd-io/logd/pkg/proxy"
 )
 

@@ -10,8 +10,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
-	"github.com/logd-io/logd/pkg/replica/datadir"
+	"github.com/logd-io/logd/internal/replica/store/datadir"
+	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/pkg/vfs"
 )
 

@@ -12,8 +12,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/cluster/membership"
 	"github.com/logd-io/logd/internal/testutil"
-	"github.com/logd-io/logd/pkg/membership"
 	"github.com/logd-io/logd/test/harness"
 )
 

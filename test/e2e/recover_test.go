@@ -9,8 +9,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/replica/export"
 	"github.com/logd-io/logd/internal/testutil"
-	"github.com/logd-io/logd/pkg/replica/export"
 	"github.com/logd-io/logd/test/exporttest"
 	"github.com/logd-io/logd/test/harness"
 )

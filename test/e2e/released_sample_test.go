@@ -13,10 +13,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/replica/store/bucket/s3"
+	"github.com/logd-io/logd/internal/replica/store/bucket/s3/s3test"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
-	"github.com/logd-io/logd/pkg/replica/bucket/s3"
-	"github.com/logd-io/logd/pkg/replica/bucket/s3/s3test"
 	"github.com/logd-io/logd/test/harness"
 )
 

@@ -13,9 +13,9 @@ import (
 
 	"github.com/logd-io/logd/internal/testutil/kafkabatch"
 	"github.com/logd-io/logd/internal/testutil/txntest"
+	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
-	"github.com/logd-io/logd/pkg/record"
 )
 
 // This file has the parts of a sample that need format 5: transactions, compressed topics, large records, append times,

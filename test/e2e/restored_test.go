@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/pkg/replica/election"
+	"github.com/logd-io/logd/internal/replica/consensus/election"
 	"github.com/logd-io/logd/pkg/vfs"
 	"github.com/logd-io/logd/test/harness"
 )

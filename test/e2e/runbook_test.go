@@ -57,7 +57,7 @@ func (s *site) applyDirective(what string, previous docBlock) {
 		at := strings.Index(text, "first")
 		require.Positive(s.t, at, "the first record is in the first segment")
 		overwriteAt(s.t, names[0], int64(at), []byte{text[at] ^ 16})
-	case "diverge": // write the file with which pkg/replica marks a diverged node
+	case "diverge": // write the file with which internal/replica marks a diverged node
 		s.kill(place)
 		id := s.id(place)
 		mark := fmt.Sprintf(`{"node":%q,"index":7,"own":1,"majority":2,"votes":2,"voters":3}`+"\n", id)

@@ -168,7 +168,7 @@ func TestUpgradeFormatWithAMemberDown(t *testing.T) {
 	})
 }
 
-// All nodes are killed under load, before the switch, and right after it. The tests of pkg/replica crash at each write.
+// All nodes are killed under load, before the switch, and right after it. The tests of internal/replica crash at each write.
 func TestUpgradeFormatWithKills(t *testing.T) {
 	fromOldFormats(t, func(o *oldCluster) {
 		o.kill(o.Nodes...)

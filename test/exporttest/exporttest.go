@@ -10,8 +10,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/replica/export"
 	"github.com/logd-io/logd/internal/testutil"
-	"github.com/logd-io/logd/pkg/replica/export"
 )
 
 // Read returns the header and all batches of an export. It fails the test if the export is corrupt.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 )
 
 // Leader waits until a running node leads and is ready, and returns it. It ignores a deposed

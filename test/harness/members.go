@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 )
 
 // Join adds a new node to the running cluster, and waits until it is a voter.

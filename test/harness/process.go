@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/logd-io/logd/internal/wait"
+	"github.com/logd-io/logd/internal/base/wait"
 )
 
 // Process is a program that can be killed and started again with the same arguments. All its runs

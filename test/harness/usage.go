@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/logd-io/logd/internal/wait"
+	"github.com/logd-io/logd/internal/base/wait"
 )
 
 // Usage is a process's share of a CPU over some time, and its memory at the end.

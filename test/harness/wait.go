@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/logd-io/logd/internal/base/wait"
 	"github.com/logd-io/logd/internal/testutil"
-	"github.com/logd-io/logd/internal/wait"
 )
 
 // The bounds of the pause between two checks. The checked programs cannot announce changes.

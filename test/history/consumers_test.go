@@ -5,9 +5,9 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/pkg/record"
 	"github.com/logd-io/logd/test/history"
 )
 

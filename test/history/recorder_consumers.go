@@ -1,9 +1,9 @@
 package history
 
 import (
+	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/pkg/record"
 )
 
 // tokenEvent returns an event about the record that a token refers to. ok is false if it refers to no record.

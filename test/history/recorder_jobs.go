@@ -5,8 +5,8 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
-	"github.com/logd-io/logd/pkg/record"
 )
 
 // queueRequest is any request that names a queue.

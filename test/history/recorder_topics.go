@@ -4,9 +4,9 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/pkg/record"
 )
 
 // Deleted notes that a topic was deleted, so later calls with its name refer to a new topic. No call for that name

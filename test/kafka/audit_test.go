@@ -17,7 +17,7 @@ import (
 	"github.com/logd-io/logd/pkg/devcluster"
 )
 
-// pkg/server tests each method of a node. This test follows a principal from each of a proxy's protocols to the node's log.
+// internal/node/server tests each method of a node. This test follows a principal from each of a proxy's protocols to the node's log.
 func TestTheAuditLogNamesEveryDeletionOfEveryProtocol(t *testing.T) {
 	t.Parallel()
 	lines := new(testutil.Log)

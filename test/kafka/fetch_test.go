@@ -13,9 +13,9 @@ import (
 
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/devcluster"
-	"github.com/logd-io/logd/pkg/record"
 )
 
 // fetchForever is a wait that exceeds testTimeout.

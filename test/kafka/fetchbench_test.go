@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/logd-io/logd/internal/testutil"
-	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/internal/wire/record"
 )
 
 // BenchmarkFetchInBulk reads a topic with franz-go's defaults.

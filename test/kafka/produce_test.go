@@ -15,8 +15,8 @@ import (
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/kafkabatch"
+	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
-	"github.com/logd-io/logd/pkg/record"
 )
 
 // produceResult reads the response to a request of kafkabatch.Request with one batch.

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/logd-io/logd/pkg/replica/datadir"
+	"github.com/logd-io/logd/internal/replica/store/datadir"
 )
 
 // The entry exceeds the size that gRPC receives by default.

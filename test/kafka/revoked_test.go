@@ -19,7 +19,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/internal/net/revoked"
+	"github.com/logd-io/logd/internal/base/net/revoked"
 	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"

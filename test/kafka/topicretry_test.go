@@ -6,10 +6,10 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/logd-io/logd/internal/testutil/tlstest"
+	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
-	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/tlsconf"
-	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
 
 // The test acts as a proxy that has lost the response to each change.

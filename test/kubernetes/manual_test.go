@@ -13,8 +13,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/replica/store/bucket/s3/s3test"
 	"github.com/logd-io/logd/internal/testutil"
-	"github.com/logd-io/logd/pkg/replica/bucket/s3/s3test"
 )
 
 const production = "deploy/k8s/overlays/production/"

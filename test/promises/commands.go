@@ -4,7 +4,7 @@ import (
 	"flag"
 	"regexp"
 
-	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/clients/cli"
 )
 
 // variable matches an environment variable in a flag's usage.

@@ -14,9 +14,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/pkg/authz"
-	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/node/authz"
+	"github.com/logd-io/logd/internal/wire/record"
 )
 
 // A released setting keeps its name in configuration files, its type, and its environment variable.

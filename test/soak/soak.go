@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/logd-io/logd/internal/wait"
+	"github.com/logd-io/logd/internal/base/wait"
 	"github.com/logd-io/logd/test/harness"
 )
 

@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/internal/net/revoked"
-	"github.com/logd-io/logd/pkg/authz"
+	"github.com/logd-io/logd/internal/base/net/revoked"
+	"github.com/logd-io/logd/internal/node/authz"
 )
 
 // Question is what the command asks.

@@ -17,8 +17,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/syntax"
+	"github.com/logd-io/logd/internal/base/syntax"
+	"github.com/logd-io/logd/internal/clients/cli"
 )
 
 // Debug returns the debug command, which collects a process's diagnostics in one archive. program and version

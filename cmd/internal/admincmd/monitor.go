@@ -5,7 +5,7 @@ import (
 	"flag"
 	"net/url"
 
-	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/clients/cli"
 )
 
 // Monitor returns the monitor command, which shows the log of a process. processKind names the process in the

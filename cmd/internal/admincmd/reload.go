@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/clients/cli"
 )
 
 // reloadResult is the result of reload with -format json.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"strings"
 
-	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/clients/cli"
 )
 
 // ReadStatus returns the status S of the process behind admin.

@@ -5,8 +5,8 @@ import (
 	"flag"
 	"time"
 
-	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/syntax"
+	"github.com/logd-io/logd/internal/base/syntax"
+	"github.com/logd-io/logd/internal/clients/cli"
 )
 
 // WaitAction adds -timeout, and returns the action of the wait command. The action blocks until

@@ -11,11 +11,11 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/logd-io/logd/cmd/internal/topicconfig"
-	"github.com/logd-io/logd/pkg/record"
-	"github.com/logd-io/logd/pkg/replica/datadir"
-	"github.com/logd-io/logd/pkg/replica/export"
-	"github.com/logd-io/logd/pkg/replica/jobs"
-	"github.com/logd-io/logd/pkg/replica/offline"
+	"github.com/logd-io/logd/internal/replica/export"
+	"github.com/logd-io/logd/internal/replica/offline"
+	"github.com/logd-io/logd/internal/replica/state/jobs"
+	"github.com/logd-io/logd/internal/replica/store/datadir"
+	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/pkg/vfs"
 )
 

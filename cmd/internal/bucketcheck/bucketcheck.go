@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/internal/replica/store/bucket"
 	"github.com/logd-io/logd/pkg/agent"
-	"github.com/logd-io/logd/pkg/replica/bucket"
 )
 
 // Result is the JSON of logd bucket check.

@@ -6,10 +6,10 @@ import (
 	"math"
 	"time"
 
-	"github.com/logd-io/logd/internal/rpc/batched"
+	"github.com/logd-io/logd/internal/wire/batched"
+	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
-	"github.com/logd-io/logd/pkg/record"
 )
 
 const (

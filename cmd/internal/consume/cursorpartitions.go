@@ -5,11 +5,11 @@ import (
 	"context"
 	"slices"
 
-	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/scan"
+	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/clients/scan"
+	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
-	"github.com/logd-io/logd/pkg/record"
 )
 
 // streamPartitions prints and commits the records of all partitions, with a stream for each.

@@ -3,7 +3,7 @@ package consume
 import (
 	"context"
 
-	"github.com/logd-io/logd/internal/syntax"
+	"github.com/logd-io/logd/internal/base/syntax"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
 )

@@ -3,12 +3,12 @@ package consume
 import (
 	"context"
 
-	"github.com/logd-io/logd/internal/scan"
-	"github.com/logd-io/logd/internal/syntax"
-	"github.com/logd-io/logd/internal/wait"
+	"github.com/logd-io/logd/internal/base/syntax"
+	"github.com/logd-io/logd/internal/base/wait"
+	"github.com/logd-io/logd/internal/clients/scan"
+	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"
-	"github.com/logd-io/logd/pkg/record"
 )
 
 // readPartitions follows each partition with its own stream, since nodes cannot stream a whole topic before format 5.

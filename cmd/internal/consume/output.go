@@ -9,8 +9,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/wait"
+	"github.com/logd-io/logd/internal/base/wait"
+	"github.com/logd-io/logd/internal/clients/cli"
 )
 
 // output writes the lines of a cursor, and tracks which are delivered and so may be committed. A line in a pipe is

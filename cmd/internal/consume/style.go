@@ -7,8 +7,8 @@ import (
 	"strconv"
 	"text/template"
 
-	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/recordjson"
+	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/wire/recordjson"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
 )

@@ -12,7 +12,7 @@ import (
 	"text/template/parse"
 	"time"
 
-	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/clients/cli"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 

@@ -6,9 +6,9 @@ import (
 	"net"
 	"time"
 
-	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/observe/loglimit"
-	"github.com/logd-io/logd/internal/wait"
+	"github.com/logd-io/logd/internal/base/observe/loglimit"
+	"github.com/logd-io/logd/internal/base/wait"
+	"github.com/logd-io/logd/internal/clients/cli"
 )
 
 // The timing of the lookups for a name that has no address yet.

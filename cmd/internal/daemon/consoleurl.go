@@ -4,7 +4,7 @@ import (
 	"net"
 	"strings"
 
-	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/clients/cli"
 )
 
 // ConsoleFacts returns the web console's URL for a listener that was configured with one address and is bound to

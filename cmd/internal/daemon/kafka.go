@@ -2,7 +2,7 @@ package daemon
 
 import (
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/clients/cli"
 )
 
 // KafkaFacts returns a line for each entry of kafka.listen. bound has their addresses.

@@ -11,7 +11,7 @@ import (
 	"time"
 	"unicode"
 
-	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/clients/cli"
 )
 
 // notifier tells the service manager that started this process about its state, as sd_notify(3)

@@ -18,8 +18,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/cmd/internal/daemon"
-	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/cli/clitest"
+	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/clients/cli/clitest"
 	"github.com/logd-io/logd/internal/testutil"
 )
 

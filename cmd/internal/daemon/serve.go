@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/term"
 
-	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/clients/cli"
 )
 
 // Process is the server that a command opens and runs: a node, a proxy or a mirror.

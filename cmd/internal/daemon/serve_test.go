@@ -15,7 +15,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/logd-io/logd/cmd/internal/daemon"
-	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/clients/cli"
 	"github.com/logd-io/logd/internal/testutil"
 )
 

@@ -3,8 +3,8 @@ package daemon
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/pkg/telemetry"
+	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/process/telemetry"
 )
 
 // Telemetry is the root logger and the metrics registry of an agent.

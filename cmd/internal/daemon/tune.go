@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/logd-io/logd/internal/limits/cgroup"
-	"github.com/logd-io/logd/internal/wait"
+	"github.com/logd-io/logd/internal/base/limits/cgroup"
+	"github.com/logd-io/logd/internal/base/wait"
 )
 
 // TuneRuntime adapts the garbage collector to a server. Unless GOGC is set, it paces the collections and releases free

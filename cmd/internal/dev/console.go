@@ -10,9 +10,9 @@ import (
 
 	"golang.org/x/term"
 
-	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/replica/consensus/election"
 	"github.com/logd-io/logd/pkg/devcluster"
-	"github.com/logd-io/logd/pkg/replica/election"
 )
 
 // openKeyboard returns the keys that are pressed on a terminal. Without a terminal, keys is nil.

@@ -8,8 +8,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/erase"
+	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/clients/erase"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 

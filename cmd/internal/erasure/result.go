@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/logd-io/logd/internal/erase"
+	"github.com/logd-io/logd/internal/clients/erase"
 )
 
 // Result describes an erasure. It is also the JSON of logd erase.

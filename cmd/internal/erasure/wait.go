@@ -7,12 +7,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/erase"
-	"github.com/logd-io/logd/internal/settings/defaults"
-	"github.com/logd-io/logd/internal/syntax"
+	"github.com/logd-io/logd/internal/base/defaults"
+	"github.com/logd-io/logd/internal/base/syntax"
+	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/clients/erase"
+	"github.com/logd-io/logd/internal/replica/leader/packer"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
-	"github.com/logd-io/logd/pkg/replica/packer"
 )
 
 // delayReporter returns a function that prints why a wait lasts: after a few seconds, and when that changes.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/internal/erase"
+	"github.com/logd-io/logd/internal/clients/erase"
 )
 
 func TestTheWaitForABucketFollowsItsDeleteDelay(t *testing.T) {

@@ -1,9 +1,9 @@
 package inspect
 
 import (
-	"github.com/logd-io/logd/pkg/record"
-	"github.com/logd-io/logd/pkg/replica/manifest"
-	"github.com/logd-io/logd/pkg/replica/pack"
+	"github.com/logd-io/logd/internal/replica/state/manifest"
+	"github.com/logd-io/logd/internal/replica/store/pack"
+	"github.com/logd-io/logd/internal/wire/record"
 )
 
 // Packs describes the packed records of a Listing. A Run has the files of one range of positions.

@@ -11,9 +11,9 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/settings/defaults"
-	"github.com/logd-io/logd/internal/wait"
+	"github.com/logd-io/logd/internal/base/defaults"
+	"github.com/logd-io/logd/internal/base/wait"
+	"github.com/logd-io/logd/internal/clients/cli"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
 )

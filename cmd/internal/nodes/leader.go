@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/logd-io/logd/internal/cli"
-	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/internal/clients/cli"
+	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 )
 

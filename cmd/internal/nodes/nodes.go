@@ -9,10 +9,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/logd-io/logd/internal/cli"
-	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/replica/state/identity"
+	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/pkg/client"
-	"github.com/logd-io/logd/pkg/replica/identity"
 )
 
 // Call is cli.Call for the RPCs that only a node has.

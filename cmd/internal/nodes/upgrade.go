@@ -4,10 +4,10 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/logd-io/logd/internal/cli"
-	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
+	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/replica"
+	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/pkg/replica"
 )
 
 // A request to upgrade names no format: a leader checks for, and switches to, the newest one of its own version. During a

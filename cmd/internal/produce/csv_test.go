@@ -13,7 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/internal/recordjson"
+	"github.com/logd-io/logd/internal/wire/recordjson"
 )
 
 func TestCSV(t *testing.T) {

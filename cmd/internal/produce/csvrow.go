@@ -9,7 +9,7 @@ import (
 	"io"
 	"strings"
 
-	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/internal/wire/record"
 )
 
 // This file splits CSV into rows and cells. encoding/csv does not fit: it changes the line breaks in cells, ends no row at a

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/logd-io/logd/internal/recordjson"
+	"github.com/logd-io/logd/internal/wire/recordjson"
 )
 
 // documents yields a piece for each JSON document of r, or for each element of its arrays.

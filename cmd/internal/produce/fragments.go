@@ -9,7 +9,7 @@ import (
 	"iter"
 	"strings"
 
-	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/internal/wire/record"
 )
 
 // warnOfFragments passes lines on, and warns once if they are fragments of a JSON document or a CSV row. It never waits for a

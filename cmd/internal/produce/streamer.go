@@ -5,7 +5,7 @@ import (
 	"context"
 	"sync"
 
-	"github.com/logd-io/logd/internal/recordjson"
+	"github.com/logd-io/logd/internal/wire/recordjson"
 	"github.com/logd-io/logd/pkg/client"
 )
 

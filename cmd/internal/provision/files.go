@@ -15,9 +15,9 @@ import (
 	"strings"
 
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/internal/files"
+	"github.com/logd-io/logd/internal/base/files"
+	"github.com/logd-io/logd/internal/cluster/membership"
 	"github.com/logd-io/logd/pkg/agent"
-	"github.com/logd-io/logd/pkg/membership"
 	"github.com/logd-io/logd/pkg/proxy"
 	"github.com/logd-io/logd/pkg/tlsconf"
 	"github.com/logd-io/logd/pkg/vfs"

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/clients/cli"
 )
 
 // addKafka gives the proxies, which the plan has, their addresses for Kafka's clients.

@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/logd-io/logd/internal/net/lookup"
+	"github.com/logd-io/logd/internal/base/net/lookup"
 )
 
 // firstPort is the default for a machine's first port. proxyPort is relative to the machine's first port.

@@ -14,7 +14,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/internal/files"
+	"github.com/logd-io/logd/internal/base/files"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 

@@ -16,8 +16,8 @@ import (
 	"syscall"
 
 	"github.com/logd-io/logd/cmd/internal/standalone"
-	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/files"
+	"github.com/logd-io/logd/internal/base/files"
+	"github.com/logd-io/logd/internal/clients/cli"
 	"github.com/logd-io/logd/pkg/tlsconf"
 	"github.com/logd-io/logd/pkg/vfs"
 )

@@ -14,7 +14,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/clients/cli"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 

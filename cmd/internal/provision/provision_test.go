@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/internal/cli/clitest"
+	"github.com/logd-io/logd/internal/clients/cli/clitest"
 )
 
 func addNodes(t *testing.T, dir string, hosts ...string) *Result {

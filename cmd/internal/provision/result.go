@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/clients/cli"
 	"github.com/logd-io/logd/pkg/client"
 )
 

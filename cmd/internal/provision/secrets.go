@@ -9,7 +9,7 @@ import (
 	"reflect"
 	"slices"
 
-	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/clients/cli"
 )
 
 // SecretsOptions names a cluster's directory, and what to add to its deployment on Kubernetes. Empty values keep what the

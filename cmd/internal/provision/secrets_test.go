@@ -15,7 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.yaml.in/yaml/v3"
 
-	"github.com/logd-io/logd/internal/cli/clitest"
+	"github.com/logd-io/logd/internal/clients/cli/clitest"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 

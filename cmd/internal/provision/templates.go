@@ -7,7 +7,7 @@ import (
 	"text/template"
 
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/pkg/authz"
+	"github.com/logd-io/logd/internal/node/authz"
 	"github.com/logd-io/logd/pkg/vfs"
 )
 

@@ -11,13 +11,13 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/rpc/jobrange"
-	"github.com/logd-io/logd/internal/rpc/topiclist"
-	"github.com/logd-io/logd/internal/syntax"
+	"github.com/logd-io/logd/internal/base/syntax"
+	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/clients/jobrange"
+	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/internal/wire/topiclist"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
-	"github.com/logd-io/logd/pkg/record"
 )
 
 // Queue names a queue and the way to its cluster.

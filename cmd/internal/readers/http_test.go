@@ -10,11 +10,11 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/logd-io/logd/internal/recordjson"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/internal/wire/recordjson"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/pkg/record"
 )
 
 // recordsURL returns the URL of the query's records, followed by a path or a query string.

@@ -10,10 +10,10 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/logd-io/logd/cmd/internal/topicrestore"
-	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/replica/export"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/pkg/agent"
-	"github.com/logd-io/logd/pkg/replica/export"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 

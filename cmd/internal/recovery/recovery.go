@@ -11,10 +11,10 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/logd-io/logd/cmd/internal/inspect"
-	"github.com/logd-io/logd/internal/files"
-	"github.com/logd-io/logd/pkg/bootstrap"
-	"github.com/logd-io/logd/pkg/replica/datadir"
-	"github.com/logd-io/logd/pkg/replica/offline"
+	"github.com/logd-io/logd/internal/base/files"
+	"github.com/logd-io/logd/internal/node/bootstrap"
+	"github.com/logd-io/logd/internal/replica/offline"
+	"github.com/logd-io/logd/internal/replica/store/datadir"
 	"github.com/logd-io/logd/pkg/vfs"
 )
 

@@ -8,10 +8,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/syntax"
-	"github.com/logd-io/logd/pkg/record"
-	"github.com/logd-io/logd/pkg/replica/offline"
+	"github.com/logd-io/logd/internal/base/syntax"
+	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/replica/offline"
+	"github.com/logd-io/logd/internal/wire/record"
 )
 
 // Report lists what a salvage loses, and what the operator has to check. original is the data directory with the corrupt log.

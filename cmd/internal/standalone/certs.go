@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/internal/files"
+	"github.com/logd-io/logd/internal/base/files"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 

@@ -6,8 +6,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/cmd/internal/nodes"
-	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/pkg/replica"
+	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/replica"
 )
 
 func TestADirectoryGivesAnOperatorAccess(t *testing.T) {

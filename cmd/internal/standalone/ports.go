@@ -10,7 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	dto "github.com/prometheus/client_model/go"
 
-	"github.com/logd-io/logd/pkg/telemetry"
+	"github.com/logd-io/logd/internal/process/telemetry"
 )
 
 const loopback = "127.0.0.1"

@@ -21,12 +21,12 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/internal/files"
-	"github.com/logd-io/logd/internal/observe/loglimit"
-	"github.com/logd-io/logd/internal/wait"
+	"github.com/logd-io/logd/internal/base/files"
+	"github.com/logd-io/logd/internal/base/observe/loglimit"
+	"github.com/logd-io/logd/internal/base/wait"
+	"github.com/logd-io/logd/internal/process/telemetry"
 	"github.com/logd-io/logd/pkg/agent"
 	"github.com/logd-io/logd/pkg/proxy"
-	"github.com/logd-io/logd/pkg/telemetry"
 )
 
 // Deps holds what a server takes from its process.

@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/internal/node/authz"
 	"github.com/logd-io/logd/pkg/agent"
-	"github.com/logd-io/logd/pkg/authz"
 	"github.com/logd-io/logd/pkg/proxy"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )

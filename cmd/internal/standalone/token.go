@@ -11,9 +11,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/logd-io/logd/internal/files"
-	"github.com/logd-io/logd/internal/syntax"
-	"github.com/logd-io/logd/internal/wait"
+	"github.com/logd-io/logd/internal/base/files"
+	"github.com/logd-io/logd/internal/base/syntax"
+	"github.com/logd-io/logd/internal/base/wait"
 	"github.com/logd-io/logd/pkg/vfs"
 )
 

@@ -11,8 +11,8 @@ import (
 	"os"
 	"time"
 
-	"github.com/logd-io/logd/internal/files"
-	"github.com/logd-io/logd/pkg/proxy/tokens"
+	"github.com/logd-io/logd/internal/base/files"
+	"github.com/logd-io/logd/internal/proxy/auth/tokens"
 )
 
 // Add appends the hash of a new token to the file at path, which it creates if necessary, and returns the token. The

@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/syntax"
-	"github.com/logd-io/logd/pkg/record"
+	"github.com/logd-io/logd/internal/base/syntax"
+	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/wire/record"
 )
 
 // Properties are a topic's settings in the output of all commands. The JSON of a topic embeds them, whether the topic

@@ -10,14 +10,14 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/wait"
+	"github.com/logd-io/logd/internal/base/wait"
+	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/replica/state/entry"
+	"github.com/logd-io/logd/internal/replica/state/machine"
+	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
-	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"
-	"github.com/logd-io/logd/pkg/replica/entry"
-	"github.com/logd-io/logd/pkg/replica/machine"
 )
 
 // maxDescriptionBytes is the largest description that a node sends in one message.

@@ -12,12 +12,12 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/erase"
-	"github.com/logd-io/logd/internal/files"
-	"github.com/logd-io/logd/internal/recordjson"
-	"github.com/logd-io/logd/pkg/record"
-	"github.com/logd-io/logd/pkg/replica/entry"
+	"github.com/logd-io/logd/internal/base/files"
+	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/clients/erase"
+	"github.com/logd-io/logd/internal/replica/state/entry"
+	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/internal/wire/recordjson"
 )
 
 const maxErasuresBytes = 64 << 20

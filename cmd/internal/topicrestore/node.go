@@ -10,11 +10,11 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/wait"
+	"github.com/logd-io/logd/internal/base/wait"
+	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/node/authz"
+	"github.com/logd-io/logd/internal/process/telemetry"
 	"github.com/logd-io/logd/pkg/agent"
-	"github.com/logd-io/logd/pkg/authz"
-	"github.com/logd-io/logd/pkg/telemetry"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 

@@ -8,11 +8,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/logd-io/logd/internal/rpc/apiconf"
+	"github.com/logd-io/logd/internal/replica/offline"
+	"github.com/logd-io/logd/internal/wire/apiconf"
+	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
+	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
-	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
-	"github.com/logd-io/logd/pkg/record"
-	"github.com/logd-io/logd/pkg/replica/offline"
 )
 
 // Plan says what a restore brings back, and what it deletes.

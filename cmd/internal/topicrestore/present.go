@@ -10,14 +10,14 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/cmd/internal/backup"
-	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/files"
-	"github.com/logd-io/logd/internal/rpc/topiclist"
-	"github.com/logd-io/logd/internal/wait"
+	"github.com/logd-io/logd/internal/base/files"
+	"github.com/logd-io/logd/internal/base/wait"
+	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/replica/state/entry"
+	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
+	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/internal/wire/topiclist"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
-	nodev1 "github.com/logd-io/logd/pkg/api/node/v1"
-	"github.com/logd-io/logd/pkg/record"
-	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
 // This file judges and removes what the cluster has under the restored name.

@@ -4,10 +4,10 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/logd-io/logd/internal/rpc/apiconf"
-	"github.com/logd-io/logd/internal/syntax"
+	"github.com/logd-io/logd/internal/base/syntax"
+	"github.com/logd-io/logd/internal/replica/state/entry"
+	"github.com/logd-io/logd/internal/wire/apiconf"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
-	"github.com/logd-io/logd/pkg/replica/entry"
 )
 
 // checkSharedSize refuses a restore that would take the topics without their own retention beyond the cluster's size. Retention would

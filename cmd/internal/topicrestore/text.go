@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/logd-io/logd/internal/cli"
-	"github.com/logd-io/logd/internal/syntax"
-	"github.com/logd-io/logd/pkg/replica/offline"
+	"github.com/logd-io/logd/internal/base/syntax"
+	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/replica/offline"
 )
 
 // maxNames is how many cursors, groups or queues a plan's text names.

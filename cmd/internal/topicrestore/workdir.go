@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/logd-io/logd/internal/files"
+	"github.com/logd-io/logd/internal/base/files"
 	"github.com/logd-io/logd/pkg/vfs"
 )
 

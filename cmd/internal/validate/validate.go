@@ -11,7 +11,7 @@ import (
 	"fmt"
 
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/internal/cli"
+	"github.com/logd-io/logd/internal/clients/cli"
 )
 
 // Kind describes a program whose configuration can be checked.

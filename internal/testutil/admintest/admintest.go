@@ -10,8 +10,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/process/telemetry"
 	"github.com/logd-io/logd/internal/testutil"
-	"github.com/logd-io/logd/pkg/telemetry"
 )
 
 // Server is a running admin server.

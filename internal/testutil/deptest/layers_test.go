@@ -20,7 +20,7 @@ var layers = []struct {
 }{
 	{"state", inReplica("entry", "machine", "jobs", "requestid", "kafkaconf", "manifest", "table", "row", "identity")},
 	{"store", inReplica("pack", "bucket/...", "catalog", "datadir")},
-	{"consensus", append(inReplica("raftnet", "election", "followers", "divergence", "repair", "raftlog", "future", "internal/slowness"), "pkg/raftstore")},
+	{"consensus", append(inReplica("raftnet", "election", "followers", "divergence", "repair", "raftlog", "future", "internal/slowness"), "internal/replica/consensus/raftstore")},
 	{"leader", inReplica(
 		"batcher", "dispatch", "coordinator", "retention", "packer", "reserve",
 		"internal/admit", "internal/space", "internal/handover", "internal/maintenance", "internal/lead", "internal/upkeep",
@@ -29,14 +29,14 @@ var layers = []struct {
 
 func inReplica(names ...string) (packages []string) {
 	for _, name := range names {
-		packages = append(packages, "pkg/replica/"+name)
+		packages = append(packages, "internal/replica/"+name)
 	}
 	return packages
 }
 
 // upTo returns the packages of a layer and of all below it.
 func upTo(name string) []string {
-	packages := []string{"pkg/record", "pkg/commitlog"} // the state layer uses commitlog's types, and no disk
+	packages := []string{"internal/wire/record", "pkg/commitlog"} // the state layer uses commitlog's types, and no disk
 	if name != "state" {
 		packages = append(packages, "pkg/vfs")
 	}
@@ -52,11 +52,11 @@ func upTo(name string) []string {
 // replicaRows returns the import table of the replica. A package imports only its own layer and those below it.
 func replicaRows() deptest.May {
 	rows := deptest.May{
-		{Package: "pkg/replica", Imports: append(upTo("leader"), "pkg/replica/internal/probe")},
-		{Package: "pkg/replica/export", Imports: upTo("state")},
-		{Package: "pkg/replica/offline", Imports: append(upTo("consensus"), "pkg/replica/export", "pkg/vfs/overlay")},
-		{Package: "pkg/replica/internal/probe", Imports: upTo("consensus")},
-		{Package: "pkg/replica/internal/sim"},
+		{Package: "internal/replica", Imports: append(upTo("leader"), "internal/replica/probe")},
+		{Package: "internal/replica/export", Imports: upTo("state")},
+		{Package: "internal/replica/offline", Imports: append(upTo("consensus"), "internal/replica/export", "pkg/vfs/overlay")},
+		{Package: "internal/replica/probe", Imports: upTo("consensus")},
+		{Package: "internal/replica/sim"},
 	}
 	for _, l := range layers {
 		for _, p := range l.packages {

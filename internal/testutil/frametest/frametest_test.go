@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/internal/compressed"
+	"github.com/logd-io/logd/internal/base/compressed"
 )
 
 func TestExpandFindsFramesBetweenOtherBytes(t *testing.T) {

@@ -20,9 +20,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/internal/atrest"
+	"github.com/logd-io/logd/internal/base/atrest"
+	"github.com/logd-io/logd/internal/base/wait"
 	"github.com/logd-io/logd/internal/testutil"
-	"github.com/logd-io/logd/internal/wait"
 )
 
 // timeout is for a cluster that never comes to rest. It is no claim about speed.

@@ -4,10 +4,10 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/logd-io/logd/internal/testutil/dnstest"
 	"github.com/logd-io/logd/internal/testutil/exampletest"
 	"github.com/logd-io/logd/pkg/discovery"
 	"github.com/logd-io/logd/pkg/discovery/dns"
-	"github.com/logd-io/logd/pkg/discovery/dns/dnstest"
 )
 
 // The source sends one node for each address of a name.

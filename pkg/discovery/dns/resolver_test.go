@@ -7,11 +7,11 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/internal/net/lookup"
+	"github.com/logd-io/logd/internal/base/net/lookup"
 	"github.com/logd-io/logd/internal/testutil"
-	"github.com/logd-io/logd/pkg/discovery/discoverytest"
+	"github.com/logd-io/logd/internal/testutil/discoverytest"
+	"github.com/logd-io/logd/internal/testutil/dnstest"
 	"github.com/logd-io/logd/pkg/discovery/dns"
-	"github.com/logd-io/logd/pkg/discovery/dns/dnstest"
 )
 
 const bound = 30 * time.Second // for a machine that hangs; not a claim about speed

@@ -13,8 +13,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/logd-io/logd/internal/net/lookup"
-	"github.com/logd-io/logd/internal/wait"
+	"github.com/logd-io/logd/internal/base/net/lookup"
+	"github.com/logd-io/logd/internal/base/wait"
 	"github.com/logd-io/logd/pkg/discovery"
 )
 

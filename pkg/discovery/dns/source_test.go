@@ -16,10 +16,10 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/base/wait"
 	"github.com/logd-io/logd/internal/testutil"
-	"github.com/logd-io/logd/internal/wait"
+	"github.com/logd-io/logd/internal/testutil/discoverytest"
 	"github.com/logd-io/logd/pkg/discovery"
-	"github.com/logd-io/logd/pkg/discovery/discoverytest"
 	"github.com/logd-io/logd/pkg/discovery/dns"
 )
 

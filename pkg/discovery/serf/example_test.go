@@ -4,9 +4,9 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/logd-io/logd/internal/cluster/membership"
 	"github.com/logd-io/logd/pkg/discovery"
 	"github.com/logd-io/logd/pkg/discovery/serf"
-	"github.com/logd-io/logd/pkg/membership"
 )
 
 // fixedGossip is a Gossip whose members never change. A program uses a *membership.Gossip.

@@ -3,9 +3,9 @@ package serf
 import (
 	"context"
 
-	"github.com/logd-io/logd/internal/wait"
+	"github.com/logd-io/logd/internal/base/wait"
+	"github.com/logd-io/logd/internal/cluster/membership"
 	"github.com/logd-io/logd/pkg/discovery"
-	"github.com/logd-io/logd/pkg/membership"
 )
 
 // Gossip is the part of a membership.Gossip that the source uses.

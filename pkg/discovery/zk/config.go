@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/logd-io/logd/internal/syntax"
+	"github.com/logd-io/logd/internal/base/syntax"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 

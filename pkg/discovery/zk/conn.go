@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/logd-io/logd/internal/observe/errline"
+	"github.com/logd-io/logd/internal/base/observe/errline"
 )
 
 const (

@@ -17,10 +17,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/tlstest"
 	"github.com/logd-io/logd/internal/testutil/zkwiretest"
 	"github.com/logd-io/logd/pkg/discovery/zk"
 	"github.com/logd-io/logd/pkg/tlsconf"
-	"github.com/logd-io/logd/pkg/tlsconf/tlstest"
 )
 
 func TestMain(m *testing.M) { testutil.VerifyMain(m) }

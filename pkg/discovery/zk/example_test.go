@@ -5,9 +5,9 @@ import (
 	"fmt"
 
 	"github.com/logd-io/logd/internal/testutil/exampletest"
+	"github.com/logd-io/logd/internal/testutil/zktest"
 	"github.com/logd-io/logd/pkg/discovery"
 	"github.com/logd-io/logd/pkg/discovery/zk"
-	"github.com/logd-io/logd/pkg/discovery/zk/zktest"
 )
 
 // The source sends the live members of a serverset.

@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/logd-io/logd/internal/syntax"
+	"github.com/logd-io/logd/internal/base/syntax"
 )
 
 // MemberPrefix begins the names of members. ZooKeeper appends ten digits.

@@ -5,10 +5,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil/discoverytest"
+	"github.com/logd-io/logd/internal/testutil/zktest"
 	"github.com/logd-io/logd/pkg/discovery"
-	"github.com/logd-io/logd/pkg/discovery/discoverytest"
 	"github.com/logd-io/logd/pkg/discovery/zk"
-	"github.com/logd-io/logd/pkg/discovery/zk/zktest"
 )
 
 // The source also passes the suite over a real connection, not only over a fake session.

@@ -9,8 +9,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/logd-io/logd/internal/observe/errline"
-	"github.com/logd-io/logd/internal/wait"
+	"github.com/logd-io/logd/internal/base/observe/errline"
+	"github.com/logd-io/logd/internal/base/wait"
 	"github.com/logd-io/logd/pkg/discovery"
 )
 

@@ -3,8 +3,8 @@ package overlay_test
 import (
 	"fmt"
 
+	"github.com/logd-io/logd/internal/testutil/memfs"
 	"github.com/logd-io/logd/pkg/vfs"
-	"github.com/logd-io/logd/pkg/vfs/memfs"
 	"github.com/logd-io/logd/pkg/vfs/overlay"
 )
 

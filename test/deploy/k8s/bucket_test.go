@@ -9,7 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/pkg/replica/bucket/s3/s3test"
+	"github.com/logd-io/logd/internal/replica/store/bucket/s3/s3test"
 )
 
 const bucketCredentials = "[default]\naws_access_key_id = " + s3test.AccessKey + "\naws_secret_access_key = " + s3test.SecretKey + "\n"

@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/pkg/replica/bucket/s3/s3test"
+	"github.com/logd-io/logd/internal/replica/store/bucket/s3/s3test"
 )
 
 // The bucket overlay's pods lose all volumes, and come back as docs/ops/kubernetes.md says.

@@ -16,8 +16,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/logd-io/logd/internal/base/wait"
 	"github.com/logd-io/logd/internal/testutil"
-	"github.com/logd-io/logd/internal/wait"
 	"github.com/logd-io/logd/test/harness"
 	"github.com/logd-io/logd/test/kafka/interop/line"
 )

@@ -14,7 +14,7 @@ import (
 	"net/http"
 	"os"
 
-	"github.com/logd-io/logd/pkg/replica/bucket/s3/s3test"
+	"github.com/logd-io/logd/internal/replica/store/bucket/s3/s3test"
 )
 
 func main() {

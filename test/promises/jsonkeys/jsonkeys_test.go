@@ -18,8 +18,8 @@ import (
 
 // checkedDirs has patterns for the folders whose types are encoded as JSON for users and other programs.
 var checkedDirs = []string{
-	"cmd/logd", "cmd/logproxy", "cmd/internal/*", "internal/cli",
-	"pkg/agent", "pkg/proxy", "pkg/telemetry", "internal/observe/events", "internal/observe/adminpage",
+	"cmd/logd", "cmd/logproxy", "cmd/internal/*", "internal/clients/cli",
+	"pkg/agent", "pkg/proxy", "internal/process/telemetry", "internal/base/observe/events", "internal/process/adminpage",
 }
 
 func TestKeys(t *testing.T) {

@@ -24,12 +24,12 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/internal/process/telemetry"
+	"github.com/logd-io/logd/internal/replica/store/bucket/s3/s3test"
 	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/devcluster"
 	"github.com/logd-io/logd/pkg/mirror"
-	"github.com/logd-io/logd/pkg/replica/bucket/s3/s3test"
-	"github.com/logd-io/logd/pkg/telemetry"
 	"github.com/logd-io/logd/test/promises"
 	"github.com/logd-io/logd/tools/monitoring"
 )

@@ -14,7 +14,7 @@ import (
 	"io"
 	"slices"
 
-	"github.com/logd-io/logd/internal/compressed"
+	"github.com/logd-io/logd/internal/base/compressed"
 	"github.com/logd-io/logd/test/bench/internal/work"
 )
 

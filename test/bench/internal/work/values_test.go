@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/internal/compressed"
+	"github.com/logd-io/logd/internal/base/compressed"
 )
 
 func TestKindsShrinkAsDocumented(t *testing.T) {

@@ -1,0 +1,72 @@
+package files
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+
+	"github.com/logd-io/logd/internal/base/syntax"
+)
+
+// MaxText is the size limit of a file that has no limit of its own, such as a configuration, a certificate or a key.
+const MaxText = 4 << 20
+
+// TooLargeError means that a file exceeds its size limit.
+type TooLargeError struct {
+	Size  int64 // 0 if it is unknown, as for a pipe
+	Limit int
+}
+
+func (e *TooLargeError) Error() string {
+	size := ""
+	if e.Size > 0 {
+		size = fmt.Sprintf(" (%d bytes)", e.Size)
+	}
+	return fmt.Sprintf("the file%s exceeds the size limit of %s: check that it is the right file", size, syntax.Size(uint64(e.Limit)))
+}
+
+// Read is os.ReadFile for a file of at most limit bytes. It stops reading at the limit, so the file may be a pipe or a
+// device. Every error is an *fs.PathError.
+func Read(path string, limit int) ([]byte, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	if info, err := f.Stat(); err == nil && info.Mode().IsRegular() && info.Size() > int64(limit) {
+		return nil, readError(path, &TooLargeError{info.Size(), limit})
+	}
+	content, err := io.ReadAll(io.LimitReader(f, int64(limit)+1))
+	if len(content) > limit {
+		return nil, readError(path, &TooLargeError{Limit: limit})
+	}
+	return content, err
+}
+
+// ReadText is Read followed by UTF8. It names the encodings that UTF8 cannot convert.
+func ReadText(path string, limit int) ([]byte, error) {
+	content, err := Read(path, limit)
+	if err != nil {
+		return nil, err
+	}
+	text, err := UTF8(content)
+	if err == nil && isWide(text) {
+		err = errors.New("the file seems to be UTF-32, or UTF-16 without a byte-order mark: save it as UTF-8")
+	}
+	if err != nil {
+		return nil, readError(path, err)
+	}
+	return text, nil
+}
+
+// isWide reports whether text has the share of zero bytes that ASCII has in UTF-16 or UTF-32. Other binary data is left
+// to the file's parser, which may recognise it.
+func isWide(text []byte) bool {
+	head := text[:min(len(text), 64)]
+	return bytes.Count(head, []byte{0}) > len(head)/3 && !bytes.Contains(head, make([]byte, 4))
+}
+
+func readError(path string, err error) error { return &fs.PathError{Op: "read", Path: path, Err: err} }

@@ -1,0 +1,89 @@
+package clitest
+
+import (
+	"fmt"
+	"os"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/testutil"
+)
+
+// Reference fails the test if the program's section of the command reference is stale. With update, it rewrites the section.
+func Reference(t *testing.T, program string, commands []cli.Command, update bool) {
+	t.Helper()
+	const page = "../../docs/reference/commands.md"
+	lock, err := os.Open(page)
+	require.NoError(t, err)
+	defer lock.Close()
+	require.NoError(t, syscall.Flock(int(lock.Fd()), syscall.LOCK_EX)) // the tests of both programs run at once
+
+	begin, end := "<!-- generated: "+program+" -->\n", "<!-- end: "+program+" -->\n"
+	before, rest, _ := strings.Cut(testutil.ReadFile(t, page), begin)
+	got, after, found := strings.Cut(rest, end)
+	require.True(t, found, "%s has no section for %s", page, program)
+	want := reference(program, commands)
+	if update {
+		require.NoError(t, os.WriteFile(page, []byte(before+begin+want+end+after), 0o644))
+	} else if got != want {
+		t.Fatal("docs/reference/commands.md is stale; run make gen")
+	}
+}
+
+func reference(program string, commands []cli.Command) string {
+	var index, body strings.Builder
+	task := ""
+	firstWith := map[string]string{} // for each table of security options, a link to the command that shows it
+	for _, c := range commands {
+		if c.Setup == nil {
+			continue
+		}
+		if c.Task != task {
+			task = c.Task
+			fmt.Fprintf(&index, "\n| %s | |\n|---|---|\n", task)
+		}
+		name := program + " " + c.Name
+		m := c.Manual(program)
+		link := fmt.Sprintf("[`%s`](#%s)", name, strings.ReplaceAll(name, " ", "-"))
+		fmt.Fprintf(&index, "| %s | %s |\n", link, c.Synopsis)
+		fmt.Fprintf(&body, "\n### %s\n\n`%s`\n\n", name, m.Usage)
+		for line := range strings.Lines(m.Text) {
+			if strings.HasPrefix(line, "  ") {
+				body.WriteString("  " + line) // four spaces keep the columns aligned
+			} else {
+				body.WriteString(markdown(line))
+			}
+		}
+		fmt.Fprintf(&body, "\n\n```sh not run: a test checks only the options\n%s\n```\n", strings.Join(m.Examples, "\n"))
+		body.WriteString(optionTable("option", m.Options))
+		if table := optionTable("TLS and authentication", m.Security); firstWith[table] != "" {
+			fmt.Fprintf(&body, "\nThe options for TLS and authentication are those of %s.\n", firstWith[table])
+		} else if table != "" {
+			firstWith[table] = link
+			body.WriteString(table)
+		}
+	}
+	return index.String() + body.String() + "\n"
+}
+
+func optionTable(heading string, options []cli.Option) string {
+	if len(options) == 0 {
+		return ""
+	}
+	cell := strings.NewReplacer("|", `\|`, "\n", " ").Replace
+	table := "\n| " + heading + " | |\n|---|---|\n"
+	for _, o := range options {
+		table += "| `" + cell(o.Syntax) + "` | " + cell(markdown(o.Text)) + " |\n"
+	}
+	return table
+}
+
+var markup = regexp.MustCompile(`[\\<*~]|^[->#] `)
+
+// markdown escapes plain text.
+func markdown(text string) string { return markup.ReplaceAllString(text, `\$0`) }

@@ -1,0 +1,68 @@
+// Package jobrange finds the offset for a purge, a rewind or a trim, for the Go client, the commands and the HTTP API.
+// A reader's search does not serve them: it stops at the topic's lowest offset, and pinned jobs lie below that.
+package jobrange
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/logd-io/logd/internal/base/syntax"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+)
+
+// Call makes a unary call to a proxy or the leader.
+type Call func(ctx context.Context, method string, req, resp proto.Message) error
+
+// Over returns the Call that uses conn.
+func Over(conn grpc.ClientConnInterface) Call {
+	return func(ctx context.Context, method string, req, resp proto.Message) error {
+		return conn.Invoke(ctx, method, req, resp)
+	}
+}
+
+// Point is an offset in a topic whose jobs lie in [Lowest, Next).
+type Point struct{ TopicID, Lowest, Next, Offset uint64 }
+
+// Locate returns the point that at names. No job from at on lies below its offset.
+func Locate(ctx context.Context, call Call, topic string, at syntax.Start) (Point, error) {
+	req := &logv1.TopicOffsetsRequest{Topic: topic, Time: at.UnixNano()}
+	o := new(logv1.TopicOffsetsResponse)
+	err := call(ctx, logv1.Jobs_GetOffsets_FullMethodName, req, o)
+	if status.Code(err).String() == "Unimplemented" {
+		o, err = legacyOffsets(ctx, call, req)
+	}
+	if err != nil {
+		return Point{}, err
+	}
+	// A local clock that is ahead would take new records for old ones.
+	if byCluster := time.Unix(0, o.GetNow()).Add(-at.Ago); at.Ago > 0 && o.GetNow() != 0 && byCluster.Sub(at.Time).Abs() > time.Minute {
+		return Locate(ctx, call, topic, syntax.Start{Time: byCluster})
+	}
+	return Point{o.GetTopicId(), o.GetLowest(), o.GetNext(), at.Resolve(o.GetLowest(), o.GetNext(), o.GetAtTime())}, nil
+}
+
+// Rewind restarts a queue at an offset. If retention has passed an offset that came from a search, and so is not exact, the
+// queue restarts at the lowest one that it can read.
+func Rewind(ctx context.Context, call Call, topic, queue string, offset uint64, isExact bool) (*logv1.Queue, error) {
+	q := new(logv1.Queue)
+	err := call(ctx, logv1.Jobs_Rewind_FullMethodName, &logv1.RewindQueueRequest{Topic: topic, Queue: queue, Offset: &offset}, q)
+	if !isExact && isBelowLowest(err, offset) {
+		err = call(ctx, logv1.Jobs_Rewind_FullMethodName, &logv1.RewindQueueRequest{Topic: topic, Queue: queue}, q)
+	}
+	return q, err
+}
+
+func isBelowLowest(err error, offset uint64) bool {
+	info, ok := apierr.From(err)
+	if !ok {
+		return false
+	}
+	outside, ok := errors.AsType[apierr.OutOfRange](info.Err())
+	return ok && offset < outside.Lowest
+}

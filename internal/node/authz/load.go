@@ -1,0 +1,325 @@
+package authz
+
+import (
+	"bufio"
+	"cmp"
+	"encoding/csv"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/casbin/casbin/v3"
+	"github.com/casbin/casbin/v3/model"
+	"github.com/casbin/casbin/v3/persist"
+
+	"github.com/logd-io/logd/internal/base/files"
+	"github.com/logd-io/logd/internal/wire/record"
+)
+
+// Files names the casbin model and the policy. An empty Model stands for DefaultModel.
+type Files struct{ Model, Policy string }
+
+// DefaultModel is the model of the book "Distributed Services with Go", extended by groups and
+// patterns. With the line `g, alice, writers` in the policy, rules for writers also apply to alice. A
+// rule for `orders.*` applies to all topics whose names begin with "orders.".
+const DefaultModel = `[request_definition]
+r = sub, obj, act
+
+[policy_definition]
+p = sub, obj, act
+
+[role_definition]
+g = _, _
+
+[policy_effect]
+e = some(where (p.eft == allow))
+
+[matchers]
+m = g(r.sub, p.sub) && keyMatch(r.obj, p.obj) && r.act == p.act
+`
+
+// maxFileBytes is the largest file that is read, in bytes.
+const maxFileBytes = 16 << 20
+
+// FileError reports a file that cannot be used. Line is 0 if the error is about the whole file.
+type FileError struct {
+	Path string
+	Line int
+	Err  error
+}
+
+func (e *FileError) Error() string {
+	if e.Line > 0 {
+		return fmt.Sprintf("%s:%d: %v", e.Path, e.Line, e.Err)
+	}
+	return fmt.Sprintf("%s: %v", e.Path, e.Err)
+}
+
+func (e *FileError) Unwrap() error { return e.Err }
+
+// Verify returns a *FileError if the files could not be put in force.
+func Verify(f Files) error {
+	src, err := f.read()
+	if err != nil {
+		return err
+	}
+	_, err = f.compile(src)
+	return err
+}
+
+// sources is the content of the files. They are read once, so that the text that was compared is
+// also the text that is loaded.
+type sources struct{ model, policy, err string }
+
+func (f Files) read() (src sources, err error) {
+	if f.Model != "" {
+		src.model, err = readFile(f.Model)
+		if err != nil {
+			return sources{err: err.Error()}, err
+		}
+	}
+	src.policy, err = readFile(f.Policy)
+	if err != nil {
+		return sources{err: err.Error()}, err
+	}
+	return src, nil
+}
+
+func readFile(path string) (string, error) {
+	b, err := files.ReadText(path, maxFileBytes)
+	if err != nil {
+		return "", &FileError{Path: path, Err: files.Cause(err)}
+	}
+	return string(b), nil
+}
+
+// compile makes a policy from the content of the files.
+func (f Files) compile(src sources) (*policy, error) {
+	p, err := f.compileRules(src)
+	if err != nil {
+		return nil, err
+	}
+	p.takesPlainRules = f.Model == "" || f.takesPlainRules(p, src.model)
+	return p, nil
+}
+
+func (f Files) compileRules(src sources) (p *policy, err error) {
+	errPath := f.Policy
+	defer func() {
+		if r := recover(); r != nil { // casbin slices its input unchecked, so a malformed file can make it panic
+			p = nil
+			err = &FileError{Path: errPath, Err: fmt.Errorf("casbin cannot read it: %v", r)}
+		}
+	}()
+	text := DefaultModel
+	if f.Model != "" {
+		text = src.model
+		errPath = f.Model
+	}
+	m, err := model.NewModelFromString(text)
+	if err != nil {
+		return nil, &FileError{Path: errPath, Err: err}
+	}
+	errPath = f.Policy
+	if err := f.loadRules(m, src.policy); err != nil {
+		return nil, err
+	}
+	if f.Model != "" {
+		errPath = f.Model
+	}
+	digest := digestOf(m) // newPolicy adds to the model
+	managers := managersModel(m)
+	owners := spelledModel(m, Group)
+	p, err = f.newPolicy(m)
+	if err == nil && managers != nil {
+		p.managers, err = f.newPolicy(managers)
+	}
+	if err == nil && owners != nil {
+		p.owners, err = f.newPolicy(owners)
+	}
+	if err != nil {
+		first, _, _ := strings.Cut(err.Error(), "\n") // after a panic in casbin, the other lines are a stack
+		return nil, &FileError{Path: errPath, Err: errors.New(first)}
+	}
+	p.digest = digest
+	return p, nil
+}
+
+// newPolicy returns the policy for a model with its rules.
+func (f Files) newPolicy(m model.Model) (*policy, error) {
+	e, err := casbin.NewEnforcer(m)
+	if err == nil {
+		err = e.BuildRoleLinks()
+	}
+	if err == nil {
+		// Some errors in the matcher appear only when it is used.
+		_, err = e.Enforce("nobody", everything, Produce.String())
+	}
+	if err != nil {
+		return nil, err
+	}
+	p := &policy{enforcer: e, cache: make(map[query]bool), onError: func(error) {}}
+	p.canDeny = canDeny(m)
+	p.anyMatcher = anyTopicMatcher(m)
+	p.parts = namedParts(m)
+	p.hasNarrowRules = slices.ContainsFunc(m["p"]["p"].Policy, func(rule []string) bool { return isNarrowRule(m, rule) })
+	if f.Model == "" {
+		p.index = index(m)
+	} else if p.hasNarrowRules {
+		addNarrowMatcher(e)
+	}
+	return p, nil
+}
+
+// index returns the rights that the rules of a policy under DefaultModel give to each principal
+// or group by name.
+func index(m model.Model) map[string][]right {
+	byPrincipal := make(map[string][]right)
+	for _, rule := range m["p"]["p"].Policy {
+		for a, name := range actionNames {
+			if rule[2] == name {
+				byPrincipal[rule[0]] = append(byPrincipal[rule[0]], right{rule[1], Action(a)})
+			}
+		}
+	}
+	return byPrincipal
+}
+
+// loadRules adds the lines of the policy to a model. It refuses a policy without rules: that would
+// refuse everything, and is usually a file that is still being written.
+func (f Files) loadRules(m model.Model, text string) error {
+	lines := bufio.NewScanner(strings.NewReader(text))
+	lines.Buffer(nil, maxFileBytes+1)
+	found := false
+	for n := 1; lines.Scan(); n++ {
+		line := strings.TrimSpace(lines.Text())
+		if n == 1 && strings.HasPrefix(line, "sep=") {
+			continue // a spreadsheet declares its separator
+		}
+		fields, err := fieldsOf(line)
+		if err == nil && len(fields) > 0 {
+			fields, err = trimPadding(m, fields)
+		}
+		if err == nil && len(fields) > 0 {
+			found = found || strings.HasPrefix(fields[0], "p")
+			if err = cmp.Or(f.checkRule(fields), checkPrincipals(m, fields), checkPatterns(m, fields)); err == nil {
+				err = persist.LoadPolicyArray(fields, m)
+			}
+		}
+		if err != nil {
+			return &FileError{f.Policy, n, err}
+		}
+	}
+	if err := lines.Err(); err != nil {
+		return &FileError{Path: f.Policy, Err: err}
+	}
+	if !found {
+		return &FileError{Path: f.Policy, Err: errors.New("it has no rule (p, principal, *, action), and would refuse every call")}
+	}
+	return nil
+}
+
+// trimPadding returns the fields of a rule without the empty ones at the end, which a spreadsheet adds
+// to make all lines equally long.
+func trimPadding(m model.Model, fields []string) ([]string, error) {
+	kind := m[fields[0][:1]][fields[0]]
+	if kind == nil {
+		return nil, fmt.Errorf("%q: a line begins with p for a rule, or with g for a role", fields[0])
+	}
+	for len(fields)-1 > len(kind.Tokens) && fields[len(fields)-1] == "" {
+		fields = fields[:len(fields)-1]
+	}
+	return fields, nil
+}
+
+// fieldsOf splits a line as casbin's file adapter does. It returns no fields for blank lines and
+// comments. It also accepts the semicolons, tabs and quoted comments of spreadsheets.
+func fieldsOf(line string) ([]string, error) {
+	if line == "" || strings.HasPrefix(line, "#") {
+		return nil, nil
+	}
+	r := csv.NewReader(strings.NewReader(line))
+	r.Comment = '#'
+	r.TrimLeadingSpace = true
+	if i := strings.IndexAny(line, ",;\t"); i > 0 {
+		r.Comma = rune(line[i])
+	}
+	fields, err := r.Read()
+	for i := range fields { // people align columns with spaces, also before the comma
+		fields[i] = strings.TrimSpace(fields[i])
+	}
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("%q: %w", line, err)
+	case strings.HasPrefix(fields[0], "#"):
+		return nil, nil
+	case strings.Join(fields, "") == "":
+		return nil, nil
+	case fields[0] == "":
+		return nil, fmt.Errorf("%q: a line must begin with p or g", line)
+	}
+	return fields, nil
+}
+
+// checkRule refuses rules that can never match under DefaultModel.
+func (f Files) checkRule(fields []string) error {
+	if f.Model != "" || fields[0] != "p" || len(fields) != 4 {
+		return nil
+	}
+	switch {
+	case fields[1] == "":
+		return errors.New("the rule names no principal")
+	case !isAction(fields[3]):
+		return fmt.Errorf("action %q: one of %s", fields[3], actionList())
+	case fields[2] == everything, fields[3] == ImpersonateAs.String():
+	case fields[3] == Impersonate.String():
+		return fmt.Errorf("object %q: %s covers all principals, so its object is %s; use %s to name some", fields[2], Impersonate, everything, ImpersonateAs)
+	case fields[3] == Join.String():
+		return fmt.Errorf("object %q: %s is not about a topic, so its object is %s", fields[2], fields[3], everything)
+	default:
+		return checkObject(fields[2], fields[3])
+	}
+	return nil
+}
+
+// checkObject refuses the object of a rule about topics or groups that can match none.
+func checkObject(object, action string) error {
+	name := strings.TrimSuffix(object, "*")
+	isGroup := record.CheckCursor(name) == nil
+	switch {
+	case isGroup && (action == Group.String() || action == Consume.String()):
+	case isGroup && action == Transaction.String():
+	case action == Group.String(), action == Transaction.String():
+		return fmt.Errorf("object %q: write a group's name or a transactional id, a prefix followed by *, or * alone; "+
+			"a byte other than A-Z a-z 0-9 . _ - is a colon and two hex digits, as in %s", object, record.GroupCursor(name))
+	case record.CheckTopic(name) != nil:
+		return fmt.Errorf("object %q: write a topic's name, a prefix followed by *, or * alone", object)
+	case record.BaseTopic(name) != name:
+		return fmt.Errorf("object %q: a rule covers all partitions, so write %s", object, record.BaseTopic(name))
+	}
+	return nil
+}
+
+// keyMatchCall finds the columns that a matcher passes to keyMatch as the pattern.
+var keyMatchCall = regexp.MustCompile(`\bkeyMatch\s*\([^,]*,\s*(\w+)\s*\)`)
+
+// checkPatterns refuses a rule with text after a * in a column for keyMatch. That function ignores the text, so
+// "*.dead" would match every topic.
+func checkPatterns(m model.Model, fields []string) error {
+	if fields[0] != "p" {
+		return nil
+	}
+	for _, call := range keyMatchCall.FindAllStringSubmatch(m["m"]["m"].Value, -1) {
+		for i, column := range m["p"]["p"].Tokens {
+			if column != call[1] || i+1 >= len(fields) {
+				continue
+			}
+			if prefix, rest, _ := strings.Cut(fields[i+1], "*"); rest != "" {
+				return fmt.Errorf("%q would match as much as %q: a * may stand only at the end", fields[i+1], prefix+"*")
+			}
+		}
+	}
+	return nil
+}

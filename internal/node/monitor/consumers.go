@@ -1,0 +1,251 @@
+package monitor
+
+import (
+	"cmp"
+	"context"
+	"iter"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/logd-io/logd/internal/process/adminpage"
+	"github.com/logd-io/logd/internal/replica/leader/dispatch"
+	"github.com/logd-io/logd/internal/replica/state/jobs"
+	"github.com/logd-io/logd/internal/replica/state/machine"
+	"github.com/logd-io/logd/internal/replica/store/catalog"
+	"github.com/logd-io/logd/internal/wire/record"
+)
+
+const (
+	// At most maxNamed consumers are named in metrics, with series of their own. They are chosen in this order: up to
+	// maxOldest with the oldest unfinished records, up to maxFailing with the newest dead letters, up to maxLosing
+	// that have lost jobs most recently, and then the first by name.
+	maxNamed   = 50
+	maxOldest  = adminpage.ConsumersShown
+	maxFailing = 20
+	maxLosing  = 10
+	// minNamedAge is how old a consumer's lag must be before the consumer is chosen for its lag. This threshold keeps
+	// the set of series stable in a healthy cluster.
+	minNamedAge = time.Minute
+	// maxExactAges is for how many topics one survey reads a record to rank them. The others go by the index, which may make
+	// them too young, until a later survey reaches them.
+	maxExactAges = 2000
+)
+
+// ConsumerCatalog is what a survey and a LossWatch need of a *catalog.Catalog. Lag reads a record.
+type ConsumerCatalog interface {
+	catalog.Journal
+	ConsumersOf(topic string) []*machine.Consumer
+	QueuesOf(topic string) []*machine.Consumer
+	GroupsFrom(name string) iter.Seq[catalog.KafkaGroup]
+	Find(topic string) (catalog.Topic, error)
+	ShownName(row string) string
+	Lowest(catalog.Topic) (record.Offset, error)
+	EstimateLowest(catalog.Topic) (record.Offset, error)
+	AppendedBy(catalog.Topic, record.Offset) (time.Time, bool)
+	Lag(*machine.Consumer, time.Time) (catalog.Lag, error)
+}
+
+// consumerStats holds the measurements of one consumer, or the totals of all consumers.
+type consumerStats struct {
+	catalog.Lag // in the totals: the sum of the records, and the highest age
+	dispatch.Activity
+	dead, skipped uint64
+	jobs          jobs.Counts
+}
+
+// surveyedConsumer is a consumer with its stats. Only the copies in a survey have an Age.
+type surveyedConsumer struct {
+	*machine.Consumer
+	consumerStats
+	first    record.Offset // the offset of its first readable, unfinished record
+	lastDead time.Time     // when a survey last found more dead letters; zero: never
+	lastLoss time.Time     // see LossWatch.LastLoss
+	since    time.Time     // when its lag began; zero: unknown
+	isExact  bool          // since is from the record, and not from the index
+}
+
+// survey describes all cursors and queues of one moment. It is immutable once published.
+type survey struct {
+	cursors, queues int
+	total           consumerStats
+	maxLag          uint64 // the highest lag in records
+	lost            uint64 // the skipped records of the queues
+	oldest, named   []*surveyedConsumer
+	shown           []*wholeConsumer // on the admin page
+	groups          groupSurvey
+}
+
+// measure makes a survey, which is incomplete if ctx has ended.
+func (s *Surveyor) measure(ctx context.Context, now time.Time) *survey {
+	s.refresh(ctx, now)
+	v := new(survey)
+	all := make([]*surveyedConsumer, 0, len(s.topics))
+	failing := newRanking(maxFailing, func(a, b *surveyedConsumer) int { return thenByName(b.lastDead.Compare(a.lastDead), a, b) })
+	losing := newRanking(maxLosing, func(a, b *surveyedConsumer) int { return thenByName(b.lastLoss.Compare(a.lastLoss), a, b) })
+	first := newRanking(maxNamed, func(a, b *surveyedConsumer) int { return thenByName(0, a, b) })
+	for _, consumers := range s.topics {
+		for _, c := range consumers {
+			if c.Queue {
+				v.queues++
+				v.lost += c.skipped
+				s.measureQueue(c)
+			} else {
+				v.cursors++
+			}
+			if c.isRedrive() {
+				continue
+			}
+			all = append(all, c)
+			v.add(&c.consumerStats)
+			first.add(c)
+			if c.dead > 0 {
+				failing.add(c)
+			}
+			if c.Queue && c.skipped > 0 || !c.lastLoss.IsZero() {
+				losing.add(c)
+			}
+		}
+	}
+	oldest := s.oldest(s.topics, now)
+	late := filter(oldest, func(c *surveyedConsumer) bool { return c.ageAt(now) >= minNamedAge })
+	v.oldest = s.copyWithAges(oldest, now)
+	v.named = s.copyWithAges(firstOf(union(late, failing.best, losing.best, first.best), maxNamed), now)
+	for _, c := range slices.Concat(v.oldest, v.named) {
+		v.total.Age = max(v.total.Age, c.Age)
+	}
+	v.shown = s.wholeConsumers(v, now)
+	v.groups = s.surveyGroups(all)
+	return v
+}
+
+func (c *surveyedConsumer) isRedrive() bool { return !c.Queue && adminpage.IsRedrive(c.Topic, c.Name) }
+
+// measureQueue sets the figures that change without an entry.
+func (s *Surveyor) measureQueue(c *surveyedConsumer) {
+	c.Activity = s.Activity(c.Consumer)
+	c.lastLoss = s.LastLoss(c.Consumer.Consumer)
+	c.jobs = s.Counts(c.Consumer, c.Records)
+}
+
+func (v *survey) add(f *consumerStats) {
+	v.maxLag = max(v.maxLag, f.Records)
+	v.total.add(f)
+}
+
+// add adds the counts of f, and leaves the age.
+func (c *consumerStats) add(f *consumerStats) {
+	c.Records += f.Records
+	c.InFlight += f.InFlight
+	c.Waiting += f.Waiting
+	c.dead += f.dead
+	c.skipped += f.skipped
+	for state, n := range f.jobs {
+		c.jobs[state] += n
+	}
+}
+
+// refresh counts the consumers of the topics that have changed.
+func (s *Surveyor) refresh(ctx context.Context, now time.Time) {
+	noticed := now
+	if s.agenda == nil {
+		s.agenda = catalog.NewAgenda(s.Catalog, catalog.WithCursors|catalog.WithQueues)
+		s.topics = make(map[string][]*surveyedConsumer)
+		noticed = time.Time{} // the dead letters that the first survey finds count as old
+	}
+	for _, name := range s.agenda.Due(now, maps.Keys(s.topics)) {
+		if ctx.Err() != nil {
+			return
+		}
+		if err := s.refreshTopic(name, now, noticed); err != nil { // a corrupt index has an alarm of its own
+			s.agenda.Again(name)
+		}
+	}
+}
+
+// refreshTopic replaces the consumers of a topic. noticed is the time for new dead letters.
+func (s *Surveyor) refreshTopic(name string, now, noticed time.Time) error {
+	var consumers []*surveyedConsumer
+	for _, state := range s.Catalog.ConsumersOf(name) {
+		consumers = append(consumers, &surveyedConsumer{Consumer: state, consumerStats: consumerStats{dead: state.Dead, skipped: state.Skipped}})
+	}
+	if consumers == nil {
+		delete(s.topics, name)
+		return nil
+	}
+	t, err := s.Catalog.Find(name)
+	if err == nil {
+		err = s.count(t, consumers)
+	}
+	earlier := make(map[record.Consumer]*surveyedConsumer)
+	for _, c := range s.topics[name] {
+		earlier[c.Consumer.Consumer] = c
+	}
+	for _, c := range consumers {
+		c.inherit(earlier[c.Consumer.Consumer], &t, noticed)
+		if c.JobRows > 0 {
+			s.measureAge(c, now) // here the topics come in the order of the index
+		}
+	}
+	if c := slowest(consumers); c != nil && c.Records > 0 && c.since.IsZero() {
+		var isPacked bool
+		c.since, isPacked = s.Catalog.AppendedBy(t, c.first)
+		if !isPacked {
+			s.measureAge(c, now)
+		}
+	}
+	s.topics[name] = consumers
+	return err
+}
+
+// inherit takes what still holds from the consumer's last measurement, which may be nil.
+func (c *surveyedConsumer) inherit(was *surveyedConsumer, t *catalog.Topic, noticed time.Time) {
+	isSame := was != nil && record.IsSameConsumer(was.Epoch, c.Epoch)
+	if isSame && was.dead >= c.dead {
+		c.lastDead = was.lastDead
+	} else if c.dead > 0 {
+		c.lastDead = noticed
+	}
+	// A job may age from its due time, and compaction may remove the first record.
+	goesByOffset := isSame && c.JobRows+was.JobRows == 0 && !t.AllowsHoles()
+	if goesByOffset && was.first == c.first && c.Records > 0 {
+		c.since = was.since
+		c.isExact = was.isExact
+	}
+}
+
+// count sets the unfinished and the skipped records of the consumers of one topic, and sorts the consumers
+// that are furthest behind to the front.
+func (s *Surveyor) count(t catalog.Topic, consumers []*surveyedConsumer) error {
+	if !slices.ContainsFunc(consumers, func(c *surveyedConsumer) bool { return c.FirstOpen() < t.Next }) {
+		return nil
+	}
+	lowest, err := s.Catalog.EstimateLowest(t) // zero after an error
+	for _, c := range consumers {
+		lowest := lowest
+		if c.Queue && t.HasPins() {
+			// Pinned jobs lie below the floor and can still run. They would otherwise count as lost.
+			lowest = t.Pins.From
+		}
+		c.first, c.Records = c.Unfinished(lowest, t.Next)
+		c.skipped += gone(c.Consumer, lowest, t.Next)
+	}
+	slices.SortStableFunc(consumers, func(a, b *surveyedConsumer) int { return cmp.Compare(a.first, b.first) })
+	return err
+}
+
+func firstOf(list []*surveyedConsumer, n int) []*surveyedConsumer { return list[:min(len(list), n)] }
+
+func filter(list []*surveyedConsumer, keep func(*surveyedConsumer) bool) []*surveyedConsumer {
+	return slices.DeleteFunc(slices.Clone(list), func(c *surveyedConsumer) bool { return !keep(c) })
+}
+
+// union concatenates the lists and drops duplicates. It takes quadratic time, so the lists must be short.
+func union(lists ...[]*surveyedConsumer) (all []*surveyedConsumer) {
+	for _, c := range slices.Concat(lists...) {
+		if !slices.ContainsFunc(all, func(other *surveyedConsumer) bool { return other.Consumer == c.Consumer }) {
+			all = append(all, c)
+		}
+	}
+	return all
+}

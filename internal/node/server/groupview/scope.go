@@ -1,0 +1,93 @@
+package groupview
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/logd-io/logd/internal/node/server/call"
+	"github.com/logd-io/logd/internal/replica/state/machine"
+	"github.com/logd-io/logd/internal/replica/store/catalog"
+	"github.com/logd-io/logd/internal/wire/record"
+)
+
+type partition struct {
+	topic  string
+	number int
+}
+
+func partitionOf(name string) partition {
+	topic, number, _ := record.SplitPartition(name)
+	return partition{topic, number}
+}
+
+func (p partition) compare(q partition) int {
+	return cmp.Or(strings.Compare(p.topic, q.topic), cmp.Compare(p.number, q.number))
+}
+
+func sortedKeys[V any](m map[partition]V) []partition {
+	return slices.SortedFunc(maps.Keys(m), partition.compare)
+}
+
+// reading is a group's progress in one partition.
+type reading struct {
+	cursor   *machine.Consumer // nil: it has not committed
+	next     record.Offset
+	lag      uint64
+	memberID string
+}
+
+type readings map[partition]reading
+
+// span is the offsets of a partition's records.
+type span struct{ lowest, next record.Offset }
+
+// scope is the partitions that one call covers. It looks each up once, however many groups read it.
+type scope struct {
+	catalog *catalog.Catalog
+	covers  func(partition) bool
+	spans   map[partition]*span // of existing partitions only, so that assignments cannot fill it; nil: not covered
+}
+
+// newScope covers what the caller may see of a topic, of a partition, or with "" of all topics.
+func newScope(topics *catalog.Catalog, by call.Caller, only string) *scope {
+	topic, number, isPartition := record.SplitPartition(only)
+	canSee := by.Grant.Visible()
+	return &scope{catalog: topics, spans: map[partition]*span{}, covers: func(p partition) bool {
+		isAsked := only == "" || p.topic == topic && (!isPartition || p.number == number)
+		return isAsked && canSee(p.topic)
+	}}
+}
+
+// find returns nil unless the partition exists and is covered.
+func (s *scope) find(p partition) *span {
+	found, isKnown := s.spans[p]
+	if isKnown {
+		return found
+	}
+	t, err := s.catalog.Find(record.RowName(p.topic, p.number))
+	if err != nil {
+		return nil
+	}
+	if s.covers(p) {
+		lowest, _ := s.catalog.EstimateLowest(t) // zero if the index is corrupt, which has an alarm of its own
+		found = &span{lowest, t.Next}
+	}
+	s.spans[p] = found
+	return found
+}
+
+// committed returns the readings of a group's cursors.
+func (s *scope) committed(cursors []*machine.Consumer) readings {
+	read := readings{}
+	for _, c := range cursors {
+		p := partitionOf(c.Topic)
+		if found := s.find(p); found != nil {
+			next := max(found.next, c.Next) // the span may be older than the cursor
+			_, lag := c.Unfinished(found.lowest, next)
+			read[p] = reading{cursor: c, next: next, lag: lag}
+		}
+	}
+	return read
+}

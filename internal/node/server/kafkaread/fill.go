@@ -1,0 +1,251 @@
+package kafkaread
+
+import (
+	"cmp"
+	"context"
+	"errors"
+
+	"github.com/logd-io/logd/internal/node/server/kafkaread/recordbatch"
+	"github.com/logd-io/logd/internal/node/server/read"
+	"github.com/logd-io/logd/internal/replica/store/pack"
+	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/pkg/commitlog"
+)
+
+const (
+	// markerVersion is the first version of Fetch in which all clients hide commit markers. kafka-go uses version 10, and
+	// would pass one to its application.
+	markerVersion = 11
+	// maxMarkers keeps the markers of a response from taking the capacity that its first record needs.
+	maxMarkers = 100
+	// minReadBytes keeps the reads that pass erased records from being tiny.
+	minReadBytes = 16 << 10
+	// largeBatchBytes is the size from which it is costly to read a batch for only some of its records.
+	largeBatchBytes = 64 << 10
+	// bulkBytes is how much a partition must have got to give up its last largeBatchBytes. Filling those would cut a
+	// stored batch or a pack's chunk, which the next fetch must then read and decompress again.
+	bulkBytes = 8 * largeBatchBytes
+)
+
+// partitionRead is what one attempt at a response has read of a partition.
+type partitionRead struct {
+	start, size int           // in the response's batches
+	next        record.Offset // the first that it has not passed
+	afterRecord record.Offset // the offset after its last record, or else the requested one
+	counted     int           // towards min_bytes
+	isAtLimit   bool          // of the partition, or at its share
+	topicBytes  uint64        // Topic.Bytes at that time
+	bucket      *pack.BucketError
+}
+
+// fill reads the partitions in their order, each up to its share, until the response is full.
+func (r *response) fill(ctx context.Context) error {
+	if err := r.reserve(ctx); err != nil {
+		return err
+	}
+	r.renewGrants() // the call may have waited for its rate and for memory
+	r.allowance = newAllowance()
+	r.share = r.fairShare()
+	for i := range r.partitions {
+		p := &r.partitions[i]
+		p.refusal = cmp.Or(p.named.refusal, p.refusal)
+		if r.isFull || !p.hasUnread() {
+			continue
+		}
+		r.fillPartition(ctx, p)
+		if r.isFull {
+			r.nextFirst = new(uint32(r.firstNeglected(i)))
+		}
+	}
+	if !r.isFull {
+		if i := r.firstOversized(len(r.partitions)); i >= 0 {
+			r.nextFirst = new(uint32(i))
+		}
+	}
+	return context.Cause(ctx)
+}
+
+// firstOversized returns the first partition below an index whose next record is so large that it passes only as the first
+// of a response, or -1.
+func (r *response) firstOversized(below int) int {
+	for i := range below {
+		if got := &r.partitions[i].last; got.isAtLimit && got.size == 0 {
+			return i
+		}
+	}
+	return -1
+}
+
+// firstNeglected returns the partition that should go first next time, after the response has become full at an index. The
+// client may never change its order.
+func (r *response) firstNeglected(cut int) int {
+	if i := r.firstOversized(cut); i >= 0 {
+		return i
+	}
+	if &r.partitions[cut] == r.firstServed || r.isAmidGap { // it has had the whole response, or the rest of the allowance
+		return (cut + 1) % len(r.partitions)
+	}
+	return cut
+}
+
+func (r *response) fillPartition(ctx context.Context, p *partition) {
+	got := &p.last
+	got.start = r.batches.Len()
+	asked := gapStart{p.topic.ID, record.Offset(p.req.GetOffset())}
+	from := min(r.gaps.skip(asked), p.topic.ReadEnd())
+	got.next = from
+	got.afterRecord = asked.offset
+	err := r.readPartition(ctx, p)
+	if got.afterRecord == asked.offset && got.next > from {
+		r.gaps.note(asked, got.next)
+		r.isAmidGap = r.isFull && !r.lacksMemory
+	}
+	got.counted = r.batches.Len() - got.start
+	if got.isAtLimit {
+		got.counted = max(got.counted, r.limitOf(p))
+	}
+	if got.next > got.afterRecord {
+		r.passGap(p)
+	}
+	got.size = len(r.batches.EndBatch()) - got.start
+	r.hasMore = r.hasMore || got.next < p.topic.ReadEnd()
+	_, isOutOfRange := errors.AsType[*commitlog.OutOfRangeError](err)
+	switch {
+	case err == nil, got.size > 0: // the next fetch meets the error again
+	case pack.InBucket(err) != nil:
+		got.bucket = pack.InBucket(err)
+	case isOutOfRange: // the offset is below the floor, which only rises
+		p.refusal = err
+	default:
+		p.fault = err
+	}
+}
+
+// readPartition adds records until the partition ends, or a limit is reached.
+func (r *response) readPartition(ctx context.Context, p *partition) error {
+	for p.last.next < p.topic.ReadEnd() && !r.isFull && !p.last.isAtLimit {
+		// A large record travels alone. Any further read could load megabytes, only to find that they do not fit.
+		if r.allowance.isSpent() || record.IsLarge(r.firstEnd) || ctx.Err() != nil {
+			r.isFull = true
+		} else if err := r.readBatches(p); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *response) limitOf(p *partition) int {
+	return int(min(p.req.GetMaxBytes(), 2*maxResponseBytes))
+}
+
+func (r *response) maxBytes() int { return int(min(r.req.GetMaxBytes(), 2*maxResponseBytes)) }
+
+// endOf returns how far the batches may reach with those of p.
+func (r *response) endOf(p *partition) int {
+	return min(p.last.start+r.limitOf(p), r.maxBytes(), r.capacity)
+}
+
+// readBatches adds the records of one read.
+func (r *response) readBatches(p *partition) error {
+	var buffer read.Buffer
+	defer buffer.Free()
+	limit := r.endOf(p)
+	// A share is no exact limit. Records that exceed it would otherwise never pass, and a batch would be read for a few bytes.
+	shareEnd := p.last.start + r.share
+	pieceEnd := max(shareEnd, p.last.start+minPieceBytes)
+	wanted := min(p.storedBytes(limit-r.batches.Len()), shareEnd-r.batches.Len())
+	batches, err := buffer.Read(r.Catalog, p.topic.NoWait(), p.last.next, min(max(wanted, minReadBytes), readBytes))
+	if err != nil {
+		return err
+	}
+	r.allowance.spend(batches)
+	var lastStart int
+	for _, b := range batches {
+		lastStart = r.batches.Len()
+		records := recordbatch.NewReader(b, p.topic.Config.Keys)
+		for records.Next() {
+			if r.batches.Len() >= pieceEnd {
+				p.last.isAtLimit = true
+				return nil
+			}
+			if !r.add(p, &records.Record, limit) {
+				return nil
+			}
+		}
+		if err := records.Err(); err != nil {
+			return err
+		}
+		p.last.next = b.Next()
+	}
+	if isAmidRecords := p.last.next == p.last.afterRecord && p.last.next < p.topic.ReadEnd(); isAmidRecords {
+		r.stopBeforeCut(p, r.batches.Len()-lastStart)
+	}
+	return nil
+}
+
+// stopBeforeCut ends the records of a partition if only a part of its next batch would fit. The next fetch would read that
+// batch again. It is probably as large as the last, which has taken size bytes.
+func (r *response) stopBeforeCut(p *partition, size int) {
+	limit := r.endOf(p)
+	shareEnd := p.last.start + r.share
+	if r.batches.Len()+size > shareEnd && shareEnd < limit {
+		p.last.isAtLimit = true
+		return
+	}
+	if r.batches.Len()-p.last.start >= bulkBytes {
+		size = max(size, largeBatchBytes)
+	}
+	if end := r.batches.Len() + size; end > limit && size >= largeBatchBytes {
+		r.noteLimit(p, end)
+	}
+}
+
+// add appends a record if the batches then end within limit, and reports whether it has.
+func (r *response) add(p *partition, rec *recordbatch.Record, limit int) bool {
+	isFirst := r.firstEnd == 0
+	if isFirst {
+		limit = r.firstCapacity // or a client with small limits would never get past a large record
+	}
+	end := r.batches.Add(rec, limit)
+	if isFirst {
+		r.firstEnd = end
+		r.firstServed = p
+	}
+	if end > limit {
+		r.noteLimit(p, end)
+		return false
+	}
+	p.last.next = rec.Offset + 1
+	p.last.afterRecord = p.last.next
+	return true
+}
+
+// noteLimit notes which limit keeps the batches from reaching end.
+func (r *response) noteLimit(p *partition, end int) {
+	hasRecord := r.firstEnd <= r.firstCapacity
+	switch {
+	case hasRecord && end > p.last.start+r.limitOf(p):
+		p.last.isAtLimit = true
+	case hasRecord && end > r.maxBytes():
+		r.isFull = true
+	default:
+		r.isFull = true
+		r.lacksMemory = true
+	}
+}
+
+// passGap moves the client past the holes and erased records with which the read has ended. It would otherwise never
+// reach the high watermark. A marker counts for nothing towards min_bytes, since KafkaJS would fetch in a tight loop.
+func (r *response) passGap(p *partition) {
+	switch last := p.last.next - 1; {
+	case r.req.GetVersion() < markerVersion:
+		r.batches.Extend(last)
+	case r.markers < maxMarkers:
+		limit := r.endOf(p)
+		if r.batches.Len() == 0 {
+			limit = r.capacity
+		}
+		r.batches.AddMarker(last, limit)
+		r.markers++
+	}
+}

@@ -1,0 +1,165 @@
+package produce
+
+import (
+	"context"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/logd-io/logd/internal/node/server/call"
+	"github.com/logd-io/logd/internal/replica"
+	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
+	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/internal/wire/recorderr"
+)
+
+const (
+	// appendWindow and appendBytes limit the unacknowledged batches of an Append stream. A proxy sends at
+	// most five, each of up to 1 MiB. A larger Kafka batch is in flight alone.
+	appendWindow = 16
+	appendBytes  = 8 << 20
+	// maxAppendDelay is how long the principal's rate limit may delay a batch because of earlier batches. The batch's
+	// own size adds at most another second. The total must stay short, because a proxy treats a leader that is silent
+	// for three seconds as gone. After OVERLOADED, the proxy retries at the given time with the same sequence numbers.
+	maxAppendDelay = time.Second
+)
+
+// Append handles Node.Append and Node.AppendKeys.
+func (s *Service) Append(stream grpc.ServerStream) error { return s.serveAppend(stream, false) }
+
+// serveAppend serves a proxy's stream of batches. Their principal hash is fixed when the stream opens.
+func (s *Service) serveAppend(stream grpc.ServerStream, isKafka bool) error {
+	by := call.CallerOf(stream.Context())
+	principalHash := by.PrincipalHash()
+	sentAt := sentAtOf(stream.Context())
+	readsLocations := len(metadata.ValueFromIncomingContext(stream.Context(), record.MetadataLocations)) > 0
+	if err := stream.SetHeader(metadata.Pairs(record.MetadataMaxRecordSize, strconv.Itoa(s.MaxRecordBytes), record.MetadataLargeBatches, "true")); err != nil {
+		return err
+	}
+	return newPipeline(appendWindow, appendBytes, pace(by, maxAppendDelay), stages{
+		prepare: func(ctx context.Context, in []byte) (write, error) {
+			w, err := s.parseAppend(by, in, isKafka)
+			w.batch.Principal = by.Principal
+			w.batch.PrincipalHash = principalHash
+			w.batch.ReadsLocations = readsLocations
+			w.batch.SentAt = sentAt
+			sentAt = nil // it describes only the stream's first batch
+			if err == nil && w.batch.SentAt != nil && !s.Replica.View().IsLeader {
+				err = s.Progress.ConfirmLeader(ctx) // a new leader would refuse the batch until it has applied its log
+			} else {
+				s.awaitTopics(ctx)
+			}
+			return w, err
+		},
+		submit:       s.submitAppend,
+		ack:          s.appendResponse,
+		isBacklogged: s.Replica.IsBacklogged,
+		backlogBytes: backloggedBytes,
+		awaitPacking: s.Replica.AwaitPacking,
+	}).run(s.Streams, stream)
+}
+
+// sentAtOf returns the position in a stream's record.MetadataSentAt, or nil. A malformed value counts as 0,
+// which is always safe.
+func sentAtOf(ctx context.Context) *record.Position {
+	v := metadata.ValueFromIncomingContext(ctx, record.MetadataSentAt)
+	if len(v) == 0 {
+		return nil
+	}
+	at, err := strconv.ParseUint(v[0], 10, 64)
+	if err != nil {
+		at = 0
+	}
+	return new(record.Position(at))
+}
+
+// parseAppend converts an AppendRequest to a write. It checks the records although the proxy has already done so,
+// since a record cannot be taken out of the log again.
+func (s *Service) parseAppend(by call.Caller, in []byte, isKafka bool) (w write, err error) {
+	r, err := record.ParseAppend(in)
+	if err != nil {
+		return w, recorderr.Refusal("", err)
+	}
+	if err := checkMethod(r.Parts, isKafka); err != nil {
+		return w, err
+	}
+	if len(r.Parts) > 0 {
+		w = s.prepareParts(by, r.Parts)
+	} else {
+		w, err = s.legacyAppend(by, &r)
+	}
+	w.batch.Producer = r.Producer
+	w.batch.Epoch = r.Epoch
+	w.batch.FirstSeq = r.FirstSequence
+	w.traceparent = slices.Clone(r.Traceparent) // the pipeline frees the message before it submits the batch
+	return w, err
+}
+
+func (s *Service) submitAppend(w write) (submission, error) {
+	b, err := s.submit(w, traceAppend(s.Tracer, w.traceparent, &w.batch))
+	return b, legacyAppendError(err)
+}
+
+// appendResponse appends a node.v1.AppendResponse to out.
+func (s *Service) appendResponse(out []byte, b submission, r replica.Result) ([]byte, error) {
+	out = appendVarintField(out, 1, b.seq)
+	out = appendVarintField(out, 2, uint64(r.FirstOffset))
+	out = appendVarintField(out, 3, uint64(b.count))
+	out = appendVarintField(out, 4, protowire.EncodeBool(r.Duplicate))
+	if b.legacy {
+		return finishLegacyResponse(out, b.count, r), nil
+	}
+	out = appendVarintField(out, 5, uint64(r.Position))
+	for i, p := range r.Parts {
+		part := appendVarintField(make([]byte, 0, 16), 1, uint64(p.Offset))
+		if p.Err != nil {
+			refusal := status.Convert(s.Errors.Status(nodev1.Node_Append_FullMethodName, p.Err)).Proto()
+			refusal.Message = strings.ToValidUTF8(refusal.Message, "?") // a principal's name may be any bytes
+			encoded, err := proto.Marshal(refusal)
+			if err != nil {
+				// The batch is committed, so the error must not look like a refusal of its other parts.
+				return nil, call.OutcomeError(err)
+			}
+			part = appendBytesField(nil, 2, encoded)
+		} else {
+			part = appendVarintField(part, 3, s.topicIDOf(b.parts[i].Topic, p))
+			part = appendVarintField(part, 4, protowire.EncodeBool(p.IsKnownByID()))
+			part = appendLocations(part, p.Locations)
+			part = appendVarintField(part, 7, uint64(s.appendTimeOf(b.parts[i].Topic, p)))
+		}
+		out = appendBytesField(out, 6, part)
+	}
+	return out, nil
+}
+
+// appendLocations adds the fields partitions and offsets to a node.v1.PartResult.
+func appendLocations(part []byte, locations []record.Location) []byte {
+	if locations == nil {
+		return part
+	}
+	var partitions, offsets []byte
+	for _, at := range locations {
+		partitions = protowire.AppendVarint(partitions, uint64(at.Partition))
+		offsets = protowire.AppendVarint(offsets, uint64(at.Offset))
+	}
+	return appendBytesField(appendBytesField(part, 5, partitions), 6, offsets)
+}
+
+// appendVarintField appends a varint field, unless it is 0.
+func appendVarintField(b []byte, num protowire.Number, v uint64) []byte {
+	if v == 0 {
+		return b
+	}
+	return protowire.AppendVarint(protowire.AppendTag(b, num, protowire.VarintType), v)
+}
+
+func appendBytesField(b []byte, num protowire.Number, v []byte) []byte {
+	return protowire.AppendBytes(protowire.AppendTag(b, num, protowire.BytesType), v)
+}

@@ -1,0 +1,132 @@
+package read
+
+import (
+	"context"
+	"time"
+
+	"github.com/logd-io/logd/internal/node/server/call"
+	"github.com/logd-io/logd/internal/node/server/progress"
+	"github.com/logd-io/logd/internal/replica/store/pack"
+	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
+	"github.com/logd-io/logd/internal/wire/record"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+)
+
+// newLeaderTimeout limits how long a call waits for a new leader to apply its first entry.
+const newLeaderTimeout = time.Second
+
+// maxSilence is how long the bucket may be silent before an estimate replaces a lowest offset. Readers of recent records need only
+// the other numbers.
+const maxSilence = 4 * time.Second
+
+// GetOffsets returns where the topic "default" begins and ends on this node.
+func (s *Service) GetOffsets(ctx context.Context, req *logv1.GetOffsetsRequest) (*logv1.GetOffsetsResponse, error) {
+	q := s.readDefault(call.CallerOf(ctx))
+	o, err := s.offsets(ctx, &q, req.Time)
+	if err != nil {
+		return nil, err
+	}
+	return &logv1.GetOffsetsResponse{Lowest: o.Lowest, Next: o.Next, AtTime: o.AtTime}, nil
+}
+
+// GetTopicOffsets returns where a topic begins and ends on this node.
+func (s *Service) GetTopicOffsets(ctx context.Context, req *logv1.TopicOffsetsRequest) (*logv1.TopicOffsetsResponse, error) {
+	q, err := s.readTopic(call.CallerOf(ctx), req.GetTopic(), 0)
+	if err != nil {
+		return nil, err
+	}
+	return s.offsets(ctx, &q, req.Time)
+}
+
+// Offsets is Log.GetOffsets for proxies.
+func (s *Service) Offsets(ctx context.Context, req *nodev1.OffsetsRequest) (*nodev1.OffsetsResponse, error) {
+	return s.offsetsForProxy(ctx, req, false)
+}
+
+// TopicOffsets is Topics.GetOffsets for proxies.
+func (s *Service) TopicOffsets(ctx context.Context, req *nodev1.OffsetsRequest) (*nodev1.OffsetsResponse, error) {
+	return s.offsetsForProxy(ctx, req, true)
+}
+
+func (s *Service) offsetsForProxy(ctx context.Context, req *nodev1.OffsetsRequest, named bool) (*nodev1.OffsetsResponse, error) {
+	q, err := s.readForProxy(call.CallerOf(ctx), req, named)
+	if err != nil {
+		return nil, err
+	}
+	o, err := s.offsets(ctx, &q, req.Time)
+	if err != nil {
+		return nil, err
+	}
+	resp := &nodev1.OffsetsResponse{Lowest: o.Lowest, Visible: q.wireProgress(), AtTime: o.AtTime}
+	if q.positions {
+		resp.Next = &o.Next
+		resp.TopicId = o.TopicId
+		resp.Stable = o.Stable
+	}
+	return resp, nil
+}
+
+// offsets opens q and returns the range of offsets in its topic. If unixNano is not nil, it also returns the offset at
+// that time.
+func (s *Service) offsets(ctx context.Context, q *readCall, unixNano *int64) (*logv1.TopicOffsetsResponse, error) {
+	if err := s.awaitOwnTerm(ctx); err != nil {
+		return nil, err
+	}
+	if _, err := q.open(ctx, 0, progress.DefaultWait); err != nil {
+		return nil, q.translateError(err)
+	}
+	await := func(read func() (record.Offset, error)) (record.Offset, error) {
+		return pack.Await(ctx, q.bucketWait(), func() (record.Offset, error) { return awaitPack(ctx, q, read) })
+	}
+	lowest, err := await(func() (record.Offset, error) {
+		lowest, err := s.Catalog.Lowest(q.topic.NoWait())
+		if e := pack.InBucket(err); e != nil && (e.Cause != nil || e.Silence >= maxSilence) {
+			return s.Catalog.EstimateLowest(q.topic)
+		}
+		return lowest, err
+	})
+	if err != nil {
+		return nil, err
+	}
+	resp := &logv1.TopicOffsetsResponse{Lowest: uint64(lowest), Next: uint64(q.topic.Next), TopicId: q.topic.ID}
+	if q.topic.HasOpenRecords() {
+		resp.Stable = new(uint64(q.topic.ReadEnd()))
+	}
+	if unixNano != nil {
+		at, err := await(func() (record.Offset, error) { return s.Catalog.OffsetAt(q.topic.NoWait(), *unixNano) })
+		if err != nil {
+			return nil, err
+		}
+		resp.AtTime = (*uint64)(&at)
+	}
+	return resp, nil
+}
+
+// awaitOwnTerm waits, on a node that has just been elected, until it has applied an entry of its own term. Until
+// then its log may end below the records that the previous leader acknowledged, and callers trust the end
+// that a leader reports.
+func (s *Service) awaitOwnTerm(ctx context.Context) error {
+	var timeout <-chan time.Time
+	for {
+		changed := s.Replica.Changes()
+		if v := s.Replica.View(); v.LeaderID != s.NodeID || v.IsLeader {
+			return nil
+		}
+		if timeout == nil {
+			timer := time.NewTimer(newLeaderTimeout)
+			defer timer.Stop()
+			timeout = timer.C
+		}
+		select {
+		case <-changed:
+		case <-timeout:
+			// The caller retries after DRAINING. A response could report an end below acknowledged records.
+			return apierr.Draining{}
+		case <-s.Streams.Stopping():
+			return apierr.Draining{}
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}

@@ -1,0 +1,305 @@
+package read
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"google.golang.org/grpc/status"
+
+	"github.com/logd-io/logd/internal/base/limits/membudget"
+	"github.com/logd-io/logd/internal/base/rpc/burst"
+	"github.com/logd-io/logd/internal/base/wait"
+	"github.com/logd-io/logd/internal/node/server/progress"
+	"github.com/logd-io/logd/internal/replica/state/entry"
+	"github.com/logd-io/logd/internal/replica/store/catalog"
+	"github.com/logd-io/logd/internal/replica/store/pack"
+	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/commitlog"
+)
+
+const (
+	// Each page decompresses a chunk of each partition, so a topic with more than manyPartitions gets larger pages.
+	manyPartitions = 16
+	largePageBytes = 1 << 20
+	// partitionBytes is what a catalog.Reader keeps of each partition, even while it is idle.
+	partitionBytes = 1 << 10
+
+	// retryPause is the time between two reads that wait for this node to apply an entry, fetch a pack or index keys.
+	retryPause = 10 * time.Millisecond
+	// maxRestarts limits how often a stream looks for its start again because retention has just deleted that.
+	maxRestarts = 3
+)
+
+// wholeStream sends the records of all partitions of a topic, as a catalog.Reader orders them.
+type wholeStream struct {
+	*readCall
+	query     catalog.Query
+	heartbeat time.Duration // how long a proxy's stream may be silent; 0 for a client's
+	out       wholeWriter
+
+	reader      *catalog.Reader
+	idle        membudget.Reservation // for the reader's partitions
+	partitions  int                   // the count that the caller has been told; 0 before the first page
+	restarts    int                   // see maxRestarts
+	hasCaughtUp bool                  // this node has caught up with the leader since the last page
+	stuckSince  time.Time             // when the reads began to wait for this node; zero: they do not
+}
+
+// run returns nil at the end of a range that has one. Otherwise it returns the error for the caller.
+func (w *wholeStream) run(ctx context.Context) error {
+	w.idle = membudget.From(ctx).Reserve(membudget.Calls)
+	defer w.idle.Release()
+	if err := w.idle.Require(w.s.Catalog.Partitions(w.name) * partitionBytes); err != nil {
+		return err
+	}
+	w.query.Patience = pack.NoWait
+	if err := w.newReader(); err != nil {
+		return err
+	}
+	w.out.gathered = burst.Builder{Account: membudget.From(ctx), Pace: w.pace}
+	defer func() { w.out.gathered.Take().Free() }()
+	for ctx.Err() == nil {
+		changed := w.reader.Changed()
+		isAtEnd, err := w.sendPage(ctx)
+		switch {
+		case err != nil:
+			err = w.awaitRemedy(ctx, err)
+		case isAtEnd && w.hasEnd():
+			return w.out.sendEnd(ctx)
+		case isAtEnd:
+			w.pause(ctx, changed)
+		}
+		if err != nil {
+			return w.refusal(err)
+		}
+	}
+	return context.Cause(ctx)
+}
+
+func (w *wholeStream) hasEnd() bool { return w.query.Backward || w.query.Until != nil }
+
+func (w *wholeStream) newReader() (err error) {
+	w.reader, err = w.s.Catalog.NewReader(w.query)
+	if err != nil {
+		return apierr.Invalid{Field: bookmarkField, Why: err.Error()}
+	}
+	w.out.reader = w.reader
+	w.out.isBackward = w.query.Backward
+	return nil
+}
+
+const bookmarkField = "all_partitions.bookmark"
+
+// withinHeartbeat returns a context that ends when a proxy needs a sign of life. It takes a silent node for a failed one.
+func (w *wholeStream) withinHeartbeat(ctx context.Context) (context.Context, context.CancelFunc) {
+	if w.heartbeat == 0 {
+		return context.WithCancel(ctx)
+	}
+	return context.WithTimeout(ctx, w.heartbeat)
+}
+
+// pause waits for an event, or until a heartbeat is due.
+func (w *wholeStream) pause(ctx context.Context, event <-chan struct{}) {
+	bounded, cancel := w.withinHeartbeat(ctx)
+	defer cancel()
+	_ = wait.For(bounded, event) // the next read finds out
+}
+
+// sendPage reads and sends one page. A proxy gets a message even if the rate limit or the memory allows no read for now.
+func (w *wholeStream) sendPage(ctx context.Context) (isAtEnd bool, _ error) {
+	if err := w.checkFormat(); err != nil {
+		return false, err
+	}
+	mayRead, err := w.by.Rates.WaitRead(ctx, w.by.Principal, w.heartbeat)
+	if err != nil {
+		return false, err
+	}
+	limit := consumeBytes
+	if w.partitions > manyPartitions {
+		limit = largePageBytes
+	}
+	frames := w.frameLimit(&w.out.gathered)
+	var r Buffer
+	defer r.Free() // the responses hold copies
+	if mayRead {
+		bounded, cancel := w.withinHeartbeat(ctx)
+		mayRead = r.Reserve(bounded, max(limit, w.largestPart())) == nil
+		cancel()
+	}
+	if !mayRead {
+		return false, w.out.sendHeartbeat(ctx)
+	}
+	page, err := w.reader.ReadWithFrames(limit, frames, r.Get)
+	if err != nil {
+		return false, err
+	}
+	// The read may have waited. The caller must not get a record that arrived after it lost its permission.
+	if err := w.by.ForAllPartitions().Recheck(); err != nil {
+		return false, err
+	}
+	w.hasCaughtUp = false
+	var size volume
+	for i := range page {
+		size.add(len(page[i].Records), page[i].Frame)
+	}
+	w.by.Rates.ChargeStreamed(w.by.Principal, size.records)
+	w.s.Metrics.count(size)
+	r.hold(size)
+	if id, count := w.reader.Partitions(); count != w.partitions {
+		w.partitions = count
+		w.idle.Set(count * partitionBytes) // a growth does not end a running stream
+		w.out.addStart(id, count)
+	}
+	return len(page) == 0, w.sendBatches(ctx, page)
+}
+
+// checkFormat refuses a stream in a format whose nodes may be unable to continue it.
+func (w *wholeStream) checkFormat() error {
+	c := w.s.Catalog
+	switch {
+	case c.Format() >= entry.Format5:
+		return nil
+	case w.query.Bookmark != "" || w.partitions > 0: // the cluster has switched, and this node has yet to apply that
+		return catalog.ErrAhead
+	case c.Partitions(w.name) > 1:
+		return &catalog.PartitionedError{Topic: w.name}
+	case w.failsOver && !w.s.Replica.View().IsLeader:
+		return w.s.Progress.BehindError()
+	}
+	return apierr.Precondition{Why: "all_partitions needs format 5; upgrade all nodes, then run logd operator upgrade"}
+}
+
+// sendBatches sends a page, up to a value that may bring a deleted key back.
+func (w *wholeStream) sendBatches(ctx context.Context, page []catalog.PartitionBatch) error {
+	check := w.s.Catalog.CheckRevived
+	if w.query.Backward {
+		check = w.s.Catalog.CheckRevivedBackward
+	}
+	for i := range page {
+		var err error
+		if page[i].Frame != nil { // the reader decodes whatever may be revived
+			err = w.out.addFrame(ctx, page, i)
+		} else if refusal := check(page[i].PartitionID, &page[i].Batch); refusal != nil {
+			return w.stopBefore(ctx, page, i, refusal)
+		} else {
+			err = w.out.addBatch(ctx, page, i, page[i].First, page[i].Next())
+		}
+		if err != nil {
+			return err
+		}
+		w.stuckSince = time.Time{}
+	}
+	if len(page) == 0 {
+		w.stuckSince = time.Time{}
+	}
+	if len(page) == 0 && w.hasEnd() { // its bookmark begins another range, so it must come together with the end
+		return nil
+	}
+	return w.out.endPage(ctx)
+}
+
+// stopBefore ends a page at a batch that CheckRevived has refused with err, and returns that. The reader has passed the rest of
+// the page, so another takes its place, in case the check can be repeated.
+func (w *wholeStream) stopBefore(ctx context.Context, page []catalog.PartitionBatch, i int, err error) error {
+	if e, ok := errors.AsType[*catalog.RevivedKeyError](err); ok {
+		from, end := page[i].First, e.Offset
+		if w.query.Backward {
+			from, end = e.Offset+1, page[i].Next()
+		}
+		if err := w.out.addBatch(ctx, page, i, from, end); err != nil {
+			return err
+		}
+	}
+	if i == 0 {
+		w.query.Bookmark = string(w.reader.AppendBookmarkBefore(nil))
+	} else {
+		w.query.Bookmark = string(w.reader.AppendBookmarkAfter(nil, page, i-1, w.out.lastOffsetOf(&page[i-1])))
+	}
+	if err := w.out.flush(ctx); err != nil {
+		return err
+	}
+	return cmp.Or(w.newReader(), err)
+}
+
+// awaitRemedy returns nil once another read may succeed after err. Otherwise it returns the error that ends the stream.
+func (w *wholeStream) awaitRemedy(ctx context.Context, err error) error {
+	outside, isOutside := errors.AsType[*commitlog.OutOfRangeError](err)
+	isUnanchored := w.partitions == 0 && w.query.Bookmark == "" && w.query.Offset == 0 && w.query.Clean == nil
+	switch {
+	case pack.IsPending(err):
+		bounded, cancel := context.WithTimeout(ctx, defaultHeartbeat) // without a request in flight, Done is nil
+		defer cancel()
+		w.pause(bounded, pack.InBucket(err).Done)
+		return w.out.sendHeartbeat(ctx)
+	case pack.InBucket(err) != nil:
+		return err
+	case errors.Is(err, catalog.ErrRestoring), errors.Is(err, catalog.ErrNotIndexed):
+		return w.awaitNode(ctx, err)
+	case errors.Is(err, catalog.ErrNotFound), isOutside && outside.Offset > outside.Next:
+		return w.catchUp(ctx, err)
+	case isOutside && isUnanchored && w.restarts < maxRestarts: // the caller has named no record, and has got none
+		w.restarts++
+		return w.newReader()
+	}
+	return err
+}
+
+// awaitNode waits a moment for this node to apply an entry, to fetch a pack or to index keys.
+func (w *wholeStream) awaitNode(ctx context.Context, err error) error {
+	if w.stuckSince.IsZero() {
+		w.stuckSince = time.Now()
+	}
+	isAhead := errors.Is(err, catalog.ErrAhead)
+	shouldKnow := isAhead && w.s.Replica.View().IsLeader
+	limit := packWait
+	if w.failsOver && !shouldKnow {
+		limit = progress.DefaultWait
+	}
+	if time.Since(w.stuckSince) < limit {
+		return cmp.Or(wait.Sleep(ctx, retryPause), w.out.sendHeartbeat(ctx))
+	}
+	if shouldKnow && w.s.Progress.ConfirmLeader(ctx) == nil { // a proxy would otherwise try the nodes for ever
+		return apierr.Invalid{Field: bookmarkField, Why: "it is ahead of the cluster, whose disks may have been restored; begin again without it"}
+	}
+	return w.s.Progress.BehindError()
+}
+
+// catchUp follows an error that holds only if this node has all that the cluster has: a missing topic, or a missing offset.
+func (w *wholeStream) catchUp(ctx context.Context, err error) error {
+	if w.hasCaughtUp {
+		return err
+	}
+	leavesItToLeader := w.failsOver && !w.s.Replica.View().IsLeader
+	if leavesItToLeader || w.s.Progress.CatchUp(ctx, progress.LinearizableTimeout) != nil {
+		return cmp.Or(context.Cause(ctx), w.s.Progress.BehindError())
+	}
+	w.hasCaughtUp = true
+	return nil
+}
+
+// refusal translates the errors of a catalog.Reader.
+func (w *wholeStream) refusal(err error) error {
+	if e, ok := errors.AsType[*catalog.RevivedKeyError](err); ok {
+		return apierr.Partitioned{Topic: e.Topic, Partitions: uint32(e.Partitions), Why: e.Error()}
+	}
+	if e, ok := errors.AsType[*catalog.TombstonesMissedError](err); ok {
+		return apierr.TombstonesMissed{Topic: record.PartitionName(w.name, e.Partition), Offset: uint64(e.Offset)}
+	}
+	if e, ok := errors.AsType[*commitlog.OutOfRangeError](err); ok {
+		// The numbers alone would not say which partition they belong to.
+		refusal := apierr.OutOfRange{Offset: e.Offset, Lowest: e.Lowest, Next: e.Next}.GRPCStatus().Proto()
+		refusal.Message = fmt.Sprintf("topic %q: %v", w.name, err)
+		return status.ErrorProto(refusal)
+	}
+	switch {
+	case !errors.Is(err, catalog.ErrNotFound):
+		return err
+	case w.id != 0 || w.partitions > 0 || w.query.Bookmark != "":
+		return apierr.TopicNotFound{Topic: w.name, Why: "the topic that this stream continues was deleted, or never existed"}
+	}
+	return apierr.TopicNotFound{Topic: w.name}
+}

@@ -1,0 +1,124 @@
+package consume
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/logd-io/logd/internal/base/rpc/buffers"
+	"github.com/logd-io/logd/internal/wire/batched"
+	"github.com/logd-io/logd/internal/wire/record"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+)
+
+// maxFrameContents is the size of the largest records that a fetch decompresses. A node's frames hold about half of that at most.
+const maxFrameContents = 2 << 20
+
+// errBadFrame makes a fetch ask for plain records. The node then decodes its own copy, and repairs that if it is corrupt.
+var errBadFrame = errors.New("the proxy cannot use the node's compressed records")
+
+// fetchedFrame has the fields of a node.v1.Batch whose records are compressed.
+type fetchedFrame struct {
+	encoded     []byte // a log.v1.CompressedRecords; nil: the batch is plain, or a hole
+	endPosition record.Position
+}
+
+// eachFetched is record.EachBatch for a response that may have frames. A batch with a frame has no Records, but is no hole.
+func eachFetched(response []byte, fn func(record.Batch, fetchedFrame) error) error {
+	for len(response) > 0 {
+		_, _, size := protowire.ConsumeField(response)
+		if size < 0 {
+			return record.ErrMalformedFetch
+		}
+		field := response[:size] // by itself a response, with at most one batch
+		response = response[size:]
+		err := record.EachBatch(field, func(b record.Batch) error {
+			if len(b.Records) > 0 {
+				return fn(b, fetchedFrame{})
+			}
+			_, _, tagSize := protowire.ConsumeTag(field)
+			batch, _ := protowire.ConsumeBytes(field[tagSize:])
+			return fn(b, frameOf(batch))
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// frameOf returns the frame of an encoded node.v1.Batch that record.EachBatch has accepted.
+func frameOf(batch []byte) (f fetchedFrame) {
+	const compressedField, endPositionField = 6, 7
+	for len(batch) > 0 {
+		number, kind, tagSize := protowire.ConsumeTag(batch)
+		value := batch[tagSize:]
+		switch {
+		case number == compressedField && kind == protowire.BytesType:
+			f.encoded, _ = protowire.ConsumeBytes(value)
+		case number == endPositionField && kind == protowire.VarintType:
+			position, _ := protowire.ConsumeVarint(value)
+			f.endPosition = record.Position(position)
+		}
+		batch = value[protowire.ConsumeFieldValue(number, kind, value):]
+	}
+	return f
+}
+
+// addFrame is addBatch for a batch that has a frame. The frame becomes a chunk as it is, unless that would make a slow reader
+// hold more memory than plain records do.
+func (p *fetch) addFrame(ctx context.Context, b record.Batch, f fetchedFrame, state record.CleanState) error {
+	if !p.asksForFrames {
+		return fmt.Errorf("%w: got compressed records without asking", p.resumeFailed())
+	}
+	h, ok := batched.HeaderOf(f.encoded)
+	skip := uint32(p.nextOffset - b.First)
+	if !ok || h.First != b.First || h.Count != b.Count || h.Skip > skip || f.endPosition < b.PositionAfter() {
+		return fmt.Errorf("%w: the frame %+v does not fit its batch [%d, %d)", errBadFrame, h, b.First, b.Next())
+	}
+	p.publishChunk()
+	if err := p.awaitReaders(ctx); err != nil { // before the next line, since a reader may turn out to be slow meanwhile
+		return err
+	}
+	if !p.chunks.msgs.TakesWhole(len(f.encoded) + batched.MaxFrameOverhead) {
+		return p.addDecompressed(ctx, f, state)
+	}
+	if err := p.openChunk(ctx, state); err != nil {
+		return err
+	}
+	p.chunks.addFrame(b, f)
+	p.nextOffset = b.Next()
+	p.publishChunk()
+	return nil
+}
+
+// addDecompressed puts the records of a frame from the next offset on into plain chunks.
+func (p *fetch) addDecompressed(ctx context.Context, f fetchedFrame, state record.CleanState) error {
+	frame := new(logv1.CompressedRecords)
+	if err := proto.Unmarshal(f.encoded, frame); err != nil {
+		return fmt.Errorf("%w: %w", errBadFrame, err)
+	}
+	if frame.Size > maxFrameContents {
+		return fmt.Errorf("%w: they have %d bytes, and the limit is %d", errBadFrame, frame.Size, maxFrameContents)
+	}
+	frame.Skip = uint32(uint64(p.nextOffset) - frame.FirstOffset)
+	memory := buffers.Pool.Get(int(frame.Size))
+	defer p.account.Share(memory).Free() // the chunks have copies
+	batches, err := batched.Decompress(*memory, frame, p.hub.key.withTimes)
+	if err != nil {
+		return fmt.Errorf("%w: %w", errBadFrame, err)
+	}
+	end := batches[len(batches)-1].Next()
+	for _, b := range batches {
+		// Other topics' records may lie in between, so this is the highest position that the batch can have. A lower one would
+		// let the session read from a node that lacks these records (X28).
+		b.Position = f.endPosition - record.Position(end-b.First)
+		if err := p.addBatch(ctx, b, state); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,92 @@
+// Package consumer handles the unary calls on cursors and queues for a proxy's clients. The leader has
+// all their state, so any proxy goes on where another one has stopped. DESIGN.md has the rules.
+package consumer
+
+import (
+	"context"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/logd-io/logd/internal/proxy/calls/leader"
+	"github.com/logd-io/logd/internal/proxy/calls/relay"
+	"github.com/logd-io/logd/internal/proxy/calls/session"
+	"github.com/logd-io/logd/internal/wire/apiconf"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+)
+
+// Service handles the calls. Each method sets *servedBy to the id of the node that was asked last.
+type Service struct {
+	relay    *relay.Relay
+	sessions *session.Store
+	acks     gatherer
+}
+
+// New returns a Service. It has goroutines only while it responds to calls.
+func New(r *relay.Relay, sessions *session.Store) *Service {
+	return &Service{relay: r, sessions: sessions, acks: gatherer{relay: r, queues: make(map[queueKey]*ackQueue)}}
+}
+
+func (svc *Service) call(kind leader.Kind, servedBy *string) leader.Call {
+	return leader.Call{Relay: svc.relay, Kind: kind, ServedBy: servedBy}
+}
+
+// Commit returns when the cursor has moved.
+func (svc *Service) Commit(ctx context.Context, req *logv1.CommitRequest, servedBy *string) (*logv1.CommitResponse, error) {
+	return leader.Invoke[logv1.CommitResponse](ctx, svc.call(leader.Repeatable, servedBy), logv1.Topics_Commit_FullMethodName, req)
+}
+
+// RewindCursor returns the moved cursor.
+func (svc *Service) RewindCursor(ctx context.Context, req *logv1.RewindCursorRequest, servedBy *string) (*logv1.Cursor, error) {
+	return leader.Invoke[logv1.Cursor](ctx, svc.call(leader.Once, servedBy), logv1.Topics_RewindCursor_FullMethodName, req)
+}
+
+// ListCursors returns the leader's list.
+func (svc *Service) ListCursors(ctx context.Context, req *logv1.ListConsumersRequest, servedBy *string) (*logv1.ListCursorsResponse, error) {
+	page, err := leader.Invoke[logv1.ListCursorsResponse](ctx, svc.call(leader.Read, servedBy), logv1.Topics_ListCursors_FullMethodName, req)
+	if err != nil {
+		return nil, err
+	}
+	return page, leader.CheckSearch(*servedBy, req.GetContains(), page.GetCursors(), (*logv1.Cursor).GetTopic)
+}
+
+// ListCursorsAs returns the leader's list for principal.
+func (svc *Service) ListCursorsAs(ctx context.Context, principal string, req *logv1.ListConsumersRequest, servedBy *string) (*logv1.ListCursorsResponse, error) {
+	return leader.InvokeAs[logv1.ListCursorsResponse](ctx, svc.call(leader.Read, servedBy), principal, logv1.Topics_ListCursors_FullMethodName, req)
+}
+
+// DeleteCursor returns when the cursor is gone.
+func (svc *Service) DeleteCursor(ctx context.Context, req *logv1.DeleteCursorRequest, servedBy *string) (*logv1.DeleteCursorResponse, error) {
+	return leader.Invoke[logv1.DeleteCursorResponse](ctx, svc.call(leader.Once, servedBy), logv1.Topics_DeleteCursor_FullMethodName, req)
+}
+
+// SetQueue returns the new or changed queue.
+func (svc *Service) SetQueue(ctx context.Context, req *logv1.SetQueueRequest, servedBy *string) (*logv1.Queue, error) {
+	q, err := apiconf.SetQueue(req, func(req *logv1.SetQueueRequest) (*logv1.Queue, error) {
+		return leader.Invoke[logv1.Queue](ctx, svc.call(leader.Repeatable, servedBy), logv1.Topics_SetQueue_FullMethodName, req)
+	})
+	if s := req.GetSettings(); err == nil && q.GetJobs() == nil && max(s.GetBackoffMs(), s.GetMaxBackoffMs(), uint64(s.GetMaxBlocked()), s.GetDeadAgeMs()) > 0 {
+		return nil, status.Errorf(codes.Unimplemented, "the leader %s runs a version of logd without backoff, max_backoff, max_blocked and dead_age, "+
+			"and has applied only the other settings; upgrade all nodes first", *servedBy)
+	}
+	return q, err
+}
+
+// ListQueues returns the leader's list.
+func (svc *Service) ListQueues(ctx context.Context, req *logv1.ListConsumersRequest, servedBy *string) (*logv1.ListQueuesResponse, error) {
+	page, err := leader.Invoke[logv1.ListQueuesResponse](ctx, svc.call(leader.Read, servedBy), logv1.Topics_ListQueues_FullMethodName, req)
+	if err != nil {
+		return nil, err
+	}
+	return page, leader.CheckSearch(*servedBy, req.GetContains(), page.GetQueues(), (*logv1.Queue).GetTopic)
+}
+
+// ListQueuesAs returns the leader's list for principal.
+func (svc *Service) ListQueuesAs(ctx context.Context, principal string, req *logv1.ListConsumersRequest, servedBy *string) (*logv1.ListQueuesResponse, error) {
+	return leader.InvokeAs[logv1.ListQueuesResponse](ctx, svc.call(leader.Read, servedBy), principal, logv1.Topics_ListQueues_FullMethodName, req)
+}
+
+// DeleteQueue returns when the queue is gone.
+func (svc *Service) DeleteQueue(ctx context.Context, req *logv1.DeleteQueueRequest, servedBy *string) (*logv1.DeleteQueueResponse, error) {
+	return leader.Invoke[logv1.DeleteQueueResponse](ctx, svc.call(leader.Once, servedBy), logv1.Topics_DeleteQueue_FullMethodName, req)
+}

@@ -1,0 +1,93 @@
+package produce
+
+import (
+	"errors"
+	"fmt"
+
+	"google.golang.org/grpc/mem"
+
+	"github.com/logd-io/logd/internal/wire/placement"
+	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/internal/wire/recorderr"
+	"github.com/logd-io/logd/pkg/apierr"
+)
+
+// recordOf returns the encoded Record of an encoded ProduceRequest, as a slice of req if the record came in one piece.
+// It checks the record although nodes do the same, because a node would refuse the whole batch, which also has the
+// records of other clients.
+func recordOf(req []byte, limit int) ([]byte, error) {
+	rec, err := record.OfRequest(req)
+	if err != nil {
+		return nil, malformed(err)
+	}
+	return rec, checkRecord(rec, limit)
+}
+
+// checkRecord returns the refusal of a record that is malformed or has more than limit bytes.
+func checkRecord(rec []byte, limit int) error {
+	if err := checkRecordSize(rec, limit); err != nil {
+		return err
+	}
+	if err := record.Check(rec); err != nil {
+		return malformed(err)
+	}
+	return nil
+}
+
+// exceeds reports whether a record has more than limit bytes. As on a node, the headers of an append-only topic do not count, so
+// that a record that was read there can be written again.
+func exceeds(rec []byte, limit int) bool {
+	if len(rec) <= limit {
+		return false
+	}
+	return len(rec) > limit+record.MaxWriterBytes || len(record.WithoutWriter(rec)) > limit
+}
+
+func checkRecordSize(rec []byte, limit int) error {
+	if !exceeds(rec, limit) {
+		return nil
+	}
+	return apierr.Invalid{Field: "record", Why: fmt.Sprintf("%d bytes, the limit is %d", len(rec), limit), IsTooLarge: true}
+}
+
+// malformed converts a parse error from package record to the error for the client.
+func malformed(err error) error { return recorderr.Refusal(malformedField(err), err) }
+
+// malformedField returns the path of the field that a parse error is about, or "" if it is about the whole request.
+// Nodes name fields less exactly. Both keep their names, since clients may compare them.
+func malformedField(err error) string {
+	e, ok := errors.AsType[*record.StructureError](err)
+	switch {
+	case !ok, e.In == record.InRequest && (e.Field != record.FieldRecord || e.Type != e.Want):
+		return ""
+	case errors.Is(e.Err, record.ErrNotUTF8):
+		return "record.headers.key"
+	case e.In == record.InHeader, e.In == record.InRecord && e.Field == record.FieldHeaders && e.Type == e.Want:
+		return "record.headers"
+	}
+	return "record"
+}
+
+// response is an encoded ProduceResponse or ProduceBatchResponse. The arrays let a small one take one allocation.
+type response struct {
+	encoded mem.SliceBuffer
+	bytes   [record.MaxProduceResponse]byte
+	buffers [1]mem.Buffer
+}
+
+// responseOf returns the response for o, which is appended.
+func responseOf(o *op) *response {
+	r := new(response)
+	if o.group != nil {
+		r.encoded = record.AppendProduceBatchResponse(r.bytes[:0], o.offsets)
+		r.encoded = placement.AppendEncoded(r.encoded, o.placements)
+	} else {
+		r.encoded = record.AppendProduceResponse(r.bytes[:0], o.offset)
+		r.encoded = record.AppendProducedPartition(r.encoded, o.locations)
+	}
+	r.encoded = record.AppendDuplicate(r.encoded, o.isKnownByID)
+	return r
+}
+
+// Encode implements relay.Encoder.
+func (r *response) Encode() mem.BufferSlice { return append(r.buffers[:0], &r.encoded) }

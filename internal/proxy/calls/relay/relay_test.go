@@ -1,0 +1,17 @@
+package relay_test
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/internal/proxy/calls/relay"
+	"github.com/logd-io/logd/internal/proxy/routing/route"
+)
+
+func TestDefaultMatchesPackageConfig(t *testing.T) {
+	r, err := relay.New(relay.Config{Tables: new(route.Holder)})
+	require.NoError(t, err)
+	require.Equal(t, config.DefaultProxy().Produce.HoldTimeout, r.HoldTimeout)
+}

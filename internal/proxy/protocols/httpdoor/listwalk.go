@@ -1,0 +1,60 @@
+package httpdoor
+
+import (
+	"context"
+
+	"github.com/logd-io/logd/internal/base/limits/membudget"
+	"github.com/logd-io/logd/internal/clients/scan"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+)
+
+// newWalk returns a walk from the first partition on. It changes x.topic to the partition that it reads.
+func newWalk(x *exchange, sel selection) *scan.Walk {
+	return &scan.Walk{Topic: x.topic, Query: sel.Query, SourceOf: func(name string) scan.Source {
+		x.topic = name
+		return partitionSource{topicSource{x}}
+	}}
+}
+
+// listWalk is listWhole for a list that reads one partition after the other.
+func (recordHandler) listWalk(ctx context.Context, x *exchange, sel selection, walk *scan.Walk) error {
+	window := x.memory.account.Reserve(membudget.Responses)
+	defer window.Release()
+	if err := window.WaitBriefly(ctx, walk.Memory()); err != nil {
+		return err
+	}
+	page := recordPage{x: x}
+	if err := walk.Read(ctx, scan.Page{Records: sel.n, ScanBytes: scan.PageScanBytes}, page.adder(ctx, sel.form)); err != nil {
+		return err
+	}
+	// A slow client must not keep the memory of the finished scan.
+	window.Release()
+	x.setPartitionHeaders(walk.Query.TopicID, walk.Count)
+	if !walk.IsFinished() {
+		x.setPageLink(sel, walk.Query.TopicID, walk.At.String())
+	}
+	return x.send(linesType, page.text.Bytes())
+}
+
+// partitionSource waits for a rate limit. Otherwise a topic with more partitions than its burst could never be listed.
+type partitionSource struct{ topicSource }
+
+func (p partitionSource) Offsets(ctx context.Context, unixNano *int64) (resp *logv1.TopicOffsetsResponse, _ error) {
+	err := p.x.backend.step(ctx, func() (err error) {
+		resp, err = p.topicSource.Offsets(ctx, unixNano)
+		return err
+	})
+	return resp, err
+}
+
+func (p partitionSource) Probe(ctx context.Context, topicID, offset uint64) error {
+	return p.x.backend.step(ctx, func() error { return p.topicSource.Probe(ctx, topicID, offset) })
+}
+
+func (p partitionSource) ReadKey(ctx context.Context, req *logv1.ReadKeyRangeRequest) (page []byte, _ error) {
+	err := p.x.backend.step(ctx, func() (err error) {
+		page, err = p.topicSource.ReadKey(ctx, req)
+		return err
+	})
+	return page, err
+}

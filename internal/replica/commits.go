@@ -1,0 +1,102 @@
+package replica
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/logd-io/logd/internal/replica/state/entry"
+	"github.com/logd-io/logd/internal/replica/state/machine"
+)
+
+// changeGroup commits a change of a Kafka group, and sets its time.
+func (e *engine) changeGroup(ctx context.Context, c entry.GroupChange) (machine.Verdict, error) {
+	if c.IsTooLarge() {
+		return machine.GroupsFull, nil
+	}
+	if err := c.Check(); err != nil {
+		return 0, err
+	}
+	c.Time = e.stamp()
+	return e.proposeForGroup(ctx, entry.ChangeGroup(c), c.String())
+}
+
+// DeleteGroup commits a deletion. One of many cursors takes several entries, and stops at the first refusal. If earlier
+// entries have deleted cursors by then, the error is ErrOutcomeUnknown.
+//
+// The caller lists only the group's own cursors, from a state that is no older than d.Version. One that a native call changes
+// while the deletion is in flight stays.
+func (r *Replica) DeleteGroup(ctx context.Context, d entry.GroupDeletion) (machine.Verdict, error) {
+	e := r.engine.Load()
+	if e == nil {
+		return 0, &NotLeaderError{}
+	}
+	if v, err := e.guardDeletion(ctx, &d); err != nil || v != machine.Accepted {
+		return v, err
+	}
+	hasBegun := false
+	for data := range d.Entries {
+		switch v, err := e.proposeForGroup(ctx, data, d.String()); {
+		case err == nil && v == machine.Accepted:
+			hasBegun = true
+		case hasBegun:
+			return v, fmt.Errorf("%w: only some cursors of group %q are deleted", ErrOutcomeUnknown, d.Name)
+		default:
+			return v, err
+		}
+	}
+	return machine.Accepted, nil
+}
+
+// guardDeletion gives a deletion the form of an expiry. In format 4, only that form makes the state machine check again who
+// has moved each cursor last.
+func (e *engine) guardDeletion(ctx context.Context, d *entry.GroupDeletion) (machine.Verdict, error) {
+	g, _, err := e.topics.Group(d.Name)
+	switch {
+	case err != nil:
+		return 0, err
+	case g.Version != d.Version:
+		return machine.Stale, nil
+	case d.IdleBefore != 0, len(d.Topics) == 0:
+		return machine.Accepted, nil
+	case g.MemberCount > 0:
+		// An expiry would be refused, and is not needed: while a group has members, native calls cannot change its cursors.
+		return machine.Accepted, nil
+	}
+	d.IdleBefore = entry.AnyIdleTime
+	if g.ActiveAt != 0 {
+		return machine.Accepted, nil
+	}
+	// After a restore or a promotion the group has no time of activity, without which the state machine refuses an expiry.
+	v, err := e.changeGroup(ctx, entry.GroupChange{Name: d.Name, Version: g.Version, GroupHead: g.GroupHead})
+	if err != nil || v != machine.Accepted {
+		return v, err
+	}
+	g, _, err = e.topics.Group(d.Name)
+	d.Version = g.Version
+	return machine.Accepted, err
+}
+
+// proposeForGroup also works while the disk is below its reserve, so that consumers go on.
+func (e *engine) proposeForGroup(ctx context.Context, data []byte, op string) (machine.Verdict, error) {
+	if e.detector.IsInDoubt() {
+		return 0, ErrDraining
+	}
+	if err := e.space.CheckForConsumers(); err != nil {
+		return 0, err
+	}
+	// Between two measurements of the disk, large groups could otherwise use up the whole reserve.
+	e.reserve.Note(int64(len(data)))
+	return e.Propose(ctx, data, op)
+}
+
+// CommitOffsets commits a group's offsets, and sets their time. It returns a verdict for each.
+func (r *Replica) CommitOffsets(ctx context.Context, c entry.GroupCommit) ([]machine.Verdict, error) {
+	c.Time = r.stamp()
+	p, err := r.Submit(Batch{Offsets: &c})
+	if err != nil {
+		return nil, err
+	}
+	r.reserve.Note(int64(c.Size()))
+	res, err := p.Wait(ctx)
+	return res.Marks, err
+}

@@ -1,0 +1,28 @@
+package replica
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/logd-io/logd/internal/replica/state/entry"
+	"github.com/logd-io/logd/internal/replica/state/manifest"
+	"github.com/logd-io/logd/internal/wire/record"
+)
+
+// SubmitTombstone is Submit for the tombstone of an erasure. id is as for DeleteTopic. It must not use the disk's reserve:
+// a nearly full follower would refuse it like any record, and never get the entries behind it that free space.
+func (r *Replica) SubmitTombstone(ctx context.Context, topic string, id uint64, key []byte) (*PendingBatch, error) {
+	if len(key) > record.MaxBytes {
+		return nil, &record.InvalidError{Field: "delete_key", Why: fmt.Sprintf("%d bytes exceed the record limit of %d bytes", len(key), record.MaxBytes)}
+	}
+	if err := r.resolveErase(ctx, topic, &manifest.Erase{Topic: id}); err != nil {
+		return nil, err
+	}
+	now := r.stamp()
+	part := record.Part{Topic: topic, Count: 1, Records: record.AppendToBatch(nil, record.Tombstone(key, now))}
+	// From format 5 on, the mark also lets the tombstone expire as a partition's last record. Before, only an append-only
+	// topic needs it, and elsewhere it would make an erasure need format 4.
+	part.IsExempt = r.isAppendOnly(topic) || r.topics.Format() >= entry.Format5
+	part.NamesPartition = r.topics.Format() >= entry.FormatExtended
+	return r.Submit(Batch{Parts: []record.Part{part}, Count: 1, Timestamp: now})
+}

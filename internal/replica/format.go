@@ -1,0 +1,153 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/logd-io/logd/internal/replica/state/entry"
+)
+
+const (
+	// Format is the newest format of entries and checkpoints that this version reads.
+	Format = entry.NewestFormat
+	// OldestFormat is the oldest format in which this version serves clients. It migrates older ones.
+	OldestFormat = entry.FormatTables
+
+	// formatTimeout is how long the leader waits for a member to report its format.
+	formatTimeout = 4 * time.Second
+	// joinerTimeout is how long it waits for a node that asks to join. It is shorter, since other changes wait meanwhile.
+	joinerTimeout = time.Second
+)
+
+// Upgrade permanently switches the cluster to Format, unless that has already happened. It works only on the leader,
+// also on a low disk. Unless every member reports that it reads the format, the error is a *FormatError (I29).
+func (r *Replica) Upgrade(ctx context.Context) error {
+	return r.raiseFormat(ctx, func(e *engine) error { return e.switchTo(ctx, e.term(), Format, r.checkUpgrade) })
+}
+
+// CheckUpgrade returns the *FormatError that Upgrade would return now, and changes nothing.
+func (r *Replica) CheckUpgrade(ctx context.Context) error {
+	return r.raiseFormat(ctx, func(e *engine) error { return r.checkUpgrade(ctx, e.peers()) })
+}
+
+// raiseFormat calls attempt if the cluster's format is lower than Format.
+func (r *Replica) raiseFormat(ctx context.Context, attempt func(*engine) error) error {
+	if r.topics.Format() >= Format {
+		return nil
+	}
+	e := r.engine.Load()
+	if e == nil {
+		return &NotLeaderError{}
+	}
+	// A new leader may not yet have applied its predecessor's switch.
+	if _, err := r.ReadIndex(ctx); err != nil || r.topics.Format() >= Format {
+		return err
+	}
+	err := attempt(e)
+	if errors.Is(err, ErrOutcomeUnknown) {
+		return e.notLeader() // asking the next leader does no harm
+	}
+	return err
+}
+
+// switchTo commits the switch to a format, if check accepts the members and this node still leads in the term.
+func (e *engine) switchTo(ctx context.Context, term uint64, format int, check func(context.Context, []Peer) error) error {
+	previous := e.topics.Format()
+	var proposed raft.ApplyFuture
+	for proposed == nil {
+		asked := e.peers()
+		if err := check(ctx, asked); err != nil {
+			return err
+		}
+		if err := e.lockConfiguration(ctx); err != nil {
+			return err
+		}
+		if !e.isLeaderIn(term) {
+			// The check may have outlasted an election, and the new term may have switched already.
+			e.unlockConfiguration()
+			return e.notLeader()
+		}
+		// A node that has joined while the others responded might stop at the switch.
+		if slices.Equal(asked, e.peers()) {
+			proposed = e.raft.Apply(entry.SwitchFormat(format, e.wantedLimits(), e.stamp()), 0)
+		}
+		e.unlockConfiguration()
+	}
+	if _, err := e.awaitVerdict(ctx, proposed, "switch the format"); err != nil {
+		return err
+	}
+	e.logger.Info("the cluster has switched its format: older versions cannot read its data from here on",
+		"node", e.cfg.ID, "format", format, "previous", previous)
+	return nil
+}
+
+// checkUpgrade returns a *FormatError unless all members say that they read Format.
+func (s *shared) checkUpgrade(ctx context.Context, members []Peer) error {
+	refusal := s.askFormats(ctx, members, s.cfg.FormatOf, Format)
+	if refusal.Old == nil && refusal.Silent == nil {
+		return nil
+	}
+	return &refusal
+}
+
+// askFormats lists the other nodes that report less than the format, and those that do not respond. ask may be nil.
+func (s *shared) askFormats(ctx context.Context, nodes []Peer, ask func(context.Context, string) (uint32, error), format int) FormatError {
+	result := FormatError{Format: format}
+	if ask == nil {
+		return result
+	}
+	ctx, cancel := context.WithTimeout(ctx, formatTimeout)
+	defer cancel()
+	others := slices.DeleteFunc(slices.Clone(nodes), func(p Peer) bool { return p.ID == s.cfg.ID })
+	formats := make([]uint32, len(others))
+	errs := make([]error, len(others))
+	var asked sync.WaitGroup
+	for i, p := range others {
+		asked.Go(func() { formats[i], errs[i] = ask(ctx, p.ID) })
+	}
+	asked.Wait()
+	for i, p := range others {
+		if errs[i] != nil {
+			result.Silent = append(result.Silent, p.ID)
+		} else if int(formats[i]) < format {
+			result.Old = append(result.Old, p.ID)
+		}
+	}
+	return result
+}
+
+// checkJoiner returns a *TooOldError if the node says that it cannot read the cluster's format. A node that does not
+// respond passes, since gossip may not have brought its address yet. The caller has locked the configuration.
+func (e *engine) checkJoiner(ctx context.Context, id string) error {
+	if e.topics.Format() < Format {
+		// A switch may be in flight. To wait for it, commit an entry that changes nothing.
+		if _, err := e.Propose(ctx, entry.BindCluster(e.clusterID()), "add non-voter"); err != nil {
+			return err
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, joinerTimeout)
+	defer cancel()
+	if refusal := e.askFormats(ctx, []Peer{{ID: id}}, e.cfg.FormatOf, e.topics.Format()); refusal.Old != nil {
+		return &TooOldError{ID: id, Format: refusal.Format}
+	}
+	return nil
+}
+
+// firstFormat returns the newest format, up to Config.FirstFormat, that no founder is known to lack. A silent founder
+// does not lower it: the cluster would keep the older format long after that node has started.
+func (s *shared) firstFormat(ctx context.Context, founders []Peer) (int, error) {
+	for format := max(s.cfg.FirstFormat, s.topics.MinFormat); ; format-- {
+		refusal := s.askFormats(ctx, founders, s.cfg.FormatOf, format)
+		switch {
+		case refusal.Old == nil:
+			return format, context.Cause(ctx)
+		case format == s.topics.MinFormat:
+			return 0, &TooOldError{ID: refusal.Old[0], Format: format}
+		}
+	}
+}

@@ -1,0 +1,140 @@
+package dispatch
+
+import (
+	"cmp"
+	"context"
+	"math"
+	"slices"
+	"sync/atomic"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/logd-io/logd/internal/replica/state/entry"
+	"github.com/logd-io/logd/internal/replica/state/jobs"
+	"github.com/logd-io/logd/internal/replica/state/machine"
+	"github.com/logd-io/logd/internal/replica/store/catalog"
+	"github.com/logd-io/logd/internal/wire/record"
+)
+
+// maxParallel is on how many partitions a call works at a time. Their marks share entries.
+const maxParallel = 32
+
+// inParallel calls do for each index below n, and returns the first error.
+func inParallel(n int, do func(i int) error) error {
+	var g errgroup.Group
+	g.SetLimit(maxParallel)
+	for i := range n {
+		g.Go(func() error { return do(i) })
+	}
+	return g.Wait()
+}
+
+// JobsOfAll is Jobs for a bare topic, by partition and offset. The offset from lies in the given partition. Without one, an offset
+// above 0 gives a *catalog.PartitionedError if there are several.
+func (d *Dispatcher) JobsOfAll(ctx context.Context, name record.Consumer, partition *uint32, from record.Offset, limit int, states ...jobs.State) (list []Job, more bool, _ error) {
+	t, err := d.confirmLeadership(ctx, name)
+	if err != nil {
+		return nil, false, err
+	}
+	count := uint32(d.topics.Partitions(name.Topic))
+	var first uint32
+	switch {
+	case count == 0:
+		return nil, false, refusal(name, machine.NotFound)
+	case partition != nil:
+		first = *partition
+	case from > 0 && count > 1:
+		return nil, false, &catalog.PartitionedError{Topic: name.Topic}
+	}
+	absence := refusal(name, machine.NoConsumer)
+	bytesLeft := maxResponseBytes
+	for i := uint32(0); i < count && !more; i++ {
+		if i < first && absence == nil {
+			continue
+		}
+		in, err := t.newInspection(ctx, inPartition(name, int(i)))
+		if isRefusal(err, machine.NoConsumer) || isRefusal(err, machine.NotFound) {
+			continue
+		} else if err != nil {
+			return nil, false, err
+		}
+		absence = nil
+		if i < first {
+			continue
+		} else if i > first {
+			from = 0
+		}
+		var page []Job
+		page, more, err = in.page(ctx, from, limit-len(list), bytesLeft, states)
+		if err != nil {
+			return nil, false, err
+		}
+		for _, j := range page {
+			if count > 1 {
+				j.Partition = new(i)
+			}
+			bytesLeft -= len(j.Record)
+			list = append(list, j)
+		}
+	}
+	return list, more, absence
+}
+
+// RedriveAllDead is RedriveDead for each partition of a bare topic.
+func (d *Dispatcher) RedriveAllDead(ctx context.Context, name record.Consumer) (uint64, error) {
+	t, err := d.confirmLeadership(ctx, name)
+	if err != nil {
+		return 0, err
+	}
+	return t.changeJobsOfAll(ctx, name, func(view *catalog.ConsumerView) (uint64, error) { return d.RedriveDead(ctx, view.Consumer.Consumer) })
+}
+
+// PurgeAll is Purge for each partition of a bare topic. It cancels the jobs that exist when it begins, or those that were appended
+// before a time. Only several partitions take a time.
+func (d *Dispatcher) PurgeAll(ctx context.Context, caller Caller, name record.Consumer, before *int64) (uint64, error) {
+	t, err := d.confirmLeadership(ctx, name)
+	if err != nil {
+		return 0, err
+	}
+	if before != nil && d.topics.Partitions(name.Topic) == 1 {
+		return 0, errTimeNeedsPartitions
+	}
+	views, err := t.lookupAll(ctx, name)
+	if existing := len(consumersIn(views)); 0 < existing && existing < len(views) {
+		// The next worker would otherwise create the missing queues at the lowest offset, and run their backlog.
+		create := Change{Op: entry.Ensure, Time: cmp.Or(before, new(int64(math.MaxInt64))), isWhole: true}
+		err = t.changeRows(ctx, caller, name, create, views)
+	}
+	if err != nil {
+		return 0, err
+	}
+	return t.changeJobsOfAll(ctx, name, func(view *catalog.ConsumerView) (_ uint64, err error) {
+		end := view.Topic.Next
+		if before != nil {
+			end, err = t.offsetAt(ctx, view.Topic, *before)
+		}
+		if err != nil {
+			return 0, err
+		}
+		return d.Purge(ctx, view.Consumer.Consumer, &end)
+	})
+}
+
+// changeJobsOfAll calls change for each partition that has the queue, and adds up the results.
+func (t *term) changeJobsOfAll(ctx context.Context, name record.Consumer, change func(*catalog.ConsumerView) (uint64, error)) (uint64, error) {
+	views, err := t.lookupAll(ctx, name)
+	if err != nil {
+		return 0, err
+	}
+	views = slices.DeleteFunc(views, func(v catalog.ConsumerView) bool { return v.Consumer == nil })
+	if len(views) == 0 {
+		return 0, refusal(name, machine.NoConsumer)
+	}
+	var total atomic.Uint64
+	err = inParallel(len(views), func(i int) error {
+		n, err := change(&views[i])
+		total.Add(n)
+		return err
+	})
+	return total.Load(), err
+}

@@ -1,0 +1,400 @@
+package retention
+
+import (
+	"context"
+	"errors"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/logd-io/logd/internal/base/clock"
+	"github.com/logd-io/logd/internal/replica/leader/lead"
+	"github.com/logd-io/logd/internal/replica/state/entry"
+	"github.com/logd-io/logd/internal/replica/state/jobs"
+	"github.com/logd-io/logd/internal/replica/state/machine"
+	"github.com/logd-io/logd/internal/replica/store/catalog"
+	"github.com/logd-io/logd/internal/wire/record"
+)
+
+const (
+	// minFullTime is the shortest time for which a full topic refuses produces. A proxy sends a stream's records
+	// without waiting for each response. If the topic accepted records again at once, a later record could be appended
+	// although an earlier one was refused.
+	minFullTime = 10 * time.Second
+	// maxKeepStep is the longest interval between two checks of a topic's age.
+	maxKeepStep = time.Minute
+	// After measuring a topic, the leader waits keepRest times as long as that took before it measures the topic again.
+	keepRest = 10
+)
+
+// keeper applies retention to one topic with keep_unfinished, for one term. It raises the floor past finished jobs,
+// while unfinished and dead jobs pin their records below the floor. It also marks the topic as full when unfinished
+// jobs fill its retain_size. The state machine checks each proposed floor again.
+type keeper struct {
+	leader
+	topic                        catalog.Topic
+	unfinished, withDead, pinned catalog.JobSizer
+	byAge                        Policy // for offsetPastFuture, whose search may take several checks
+
+	checked                      keepInputs
+	agedAt, restUntil, fullSince time.Time
+
+	// These say when the topic needs a check although it has not changed.
+	isSettled    bool      // the last call of check has left no work
+	isWaiting    bool      // the floor waits below a reported start
+	hasExpirable bool      // the floor is below its limit
+	expiresAt    time.Time // the record at the floor reaches its age no sooner; zero: unknown
+}
+
+// keepInputs is the state that a check depends on, besides the time. While it stays the same, only a record's age can
+// make another check necessary.
+type keepInputs struct {
+	topic  machine.Topic
+	limits Limits
+	jobs   uint64 // a sum over the queues
+}
+
+// keepSurvey is a topic's state at one check.
+type keepSurvey struct {
+	queues       jobs.Tables    // frozen
+	floor, limit entry.Boundary // the floor may rise up to limit
+	// These are sizes of records, in bytes. held is what retention cannot delete: the records of unfinished jobs, and
+	// all records from limit on. dead is what only dead jobs keep below limit. pinned is what jobs keep below the
+	// floor, and readable is everything from the floor on.
+	held, dead, pinned, readable uint64
+}
+
+// check measures the topic and applies the limits. It does nothing if neither the topic nor its queues have changed,
+// and no check by age is due.
+func (k *keeper) check(ctx context.Context, limits Limits, now clock.Time) error {
+	t := &k.topic
+	queues := k.cfg.Catalog.QueuesOf(k.topic.Name)
+	in := keepInputs{topic: t.Topic, limits: limits}
+	for _, q := range queues {
+		s := q.Jobs.Summary()
+		in.jobs += q.Epoch + s.Sum + uint64(s.Next)
+	}
+	began := time.Now()
+	isAgeDue := limits.Age > 0 && (k.isWaiting || began.Sub(k.agedAt) >= keepStep(limits.Age))
+	// A full topic is checked even without a change, since its flag may be waiting for minFullTime.
+	needsCheck := in != k.checked || t.IsFull || k.isWaiting || isAgeDue && t.HasRecords()
+	k.isSettled = !needsCheck
+	k.expiresAt = time.Time{} // after a jump of the clock, the record at the floor may be from the future
+	if !needsCheck || t.Pins.IsFilling || began.Before(k.restUntil) {
+		return nil
+	}
+	if isAgeDue {
+		k.agedAt = began
+	} else {
+		limits.Age = 0
+	}
+	s, err := k.survey(queues)
+	k.restUntil = began.Add(keepRest * time.Since(began))
+	if err != nil {
+		return err
+	}
+	flagErr := k.setFull(ctx, s)
+	floorErr := k.raiseFloor(ctx, s, limits, now)
+	deadErr := k.forgetDead(ctx, s, uint64(limits.Bytes), queues)
+	err = errors.Join(flagErr, floorErr, deadErr)
+	if err == nil { // after a failure, an idle topic would never be checked again
+		k.checked = in
+		k.isSettled = true
+		k.hasExpirable = s.floor.Offset < s.limit.Offset
+	}
+	return err
+}
+
+func keepStep(age time.Duration) time.Duration { return min(age/100, maxKeepStep) }
+
+func (k *keeper) ownLimits() Limits {
+	return Limits{Age: k.topic.Config.RetainAge, Bytes: k.topic.Config.RetainSize}
+}
+
+// nextCheck returns when to call check again if the topic and its queues stay as they are. The zero time means the next
+// round. isNeeded is false if only a change can make a check necessary.
+func (k *keeper) nextCheck(now clock.Time) (at time.Time, isNeeded bool) {
+	limits := k.ownLimits()
+	switch {
+	case !k.isSettled, k.topic.IsFull, k.isWaiting:
+		return time.Time{}, true
+	case k.checked.limits != limits: // no entry announces the end of a doubt, or the voters' agreement
+		return time.Time{}, true
+	case limits.Age == 0, !k.hasExpirable:
+		return time.Time{}, false
+	case k.expiresAt.After(now.Now):
+		return k.expiresAt, true
+	}
+	return now.Now.Add(keepStep(limits.Age) - time.Since(k.agedAt)), true
+}
+
+// noteExpiry sets expiresAt to the time at which the record at the floor reaches the age. Records expire in order, so
+// the topic needs no check by age before then.
+func (k *keeper) noteExpiry(floor record.Offset, age time.Duration) {
+	if k.cfg.Catalog.TimeIfEvicted(k.topic, floor) != 0 {
+		return // not worth a request to the bucket
+	}
+	if appended, holeEnd, err := k.cfg.Catalog.Probe(k.topic, floor); err == nil && holeEnd == 0 {
+		k.expiresAt = time.Unix(0, appended).Add(age)
+	}
+}
+
+func (k *keeper) survey(queues []*machine.Consumer) (_ *keepSurvey, err error) {
+	c := k.cfg.Catalog
+	t := k.topic
+	s := &keepSurvey{floor: entry.Boundary{Position: t.Floor}}
+	for _, q := range queues {
+		s.queues = append(s.queues, q.Jobs.Clone())
+	}
+	s.floor.Offset, err = c.Lowest(t)
+	if err != nil {
+		return nil, err
+	}
+	s.limit, err = k.boundaryAt(t.FloorLimit(s.queues, s.floor.Offset))
+	if err != nil {
+		return nil, err
+	}
+	var errs [5]error
+	var fresh uint64
+	s.readable, errs[0] = c.BytesFrom(t, t.Floor)
+	fresh, errs[1] = c.BytesFrom(t, s.limit.Position)
+	s.held, errs[2] = k.unfinished.BytesBelow(c, t, s.queues, s.limit.Offset)
+	s.pinned, errs[3] = k.pinned.BytesBelow(c, t, s.queues, s.floor.Offset)
+	if slices.ContainsFunc(s.queues, func(q *jobs.Table) bool { return q.Summary().Counts[jobs.Dead] > 0 }) {
+		s.dead, errs[4] = k.withDead.BytesBelow(c, t, s.queues, s.limit.Offset)
+		s.dead -= min(s.held, s.dead)
+	}
+	s.held += fresh
+	return s, errors.Join(errs[:]...)
+}
+
+func (k *keeper) boundaryAt(offset record.Offset) (b entry.Boundary, err error) {
+	b = entry.Boundary{Position: k.topic.PositionAfter, Offset: offset}
+	if offset < k.topic.Next {
+		b.Position, _, err = k.cfg.Catalog.Locate(k.topic, offset)
+	}
+	return b, err
+}
+
+// setFull marks the topic as full, or clears that mark, by comparing the bytes that retention cannot delete with
+// retain_size. It also updates the metrics.
+func (k *keeper) setFull(ctx context.Context, s *keepSurvey) error {
+	t := &k.topic
+	var ratio, full float64
+	if t.Config.RetainSize > 0 && !t.IsCopy() { // a copy takes whatever its source has
+		ratio = float64(s.held) / float64(t.Config.RetainSize)
+	}
+	if t.IsFull {
+		full = 1
+	}
+	k.metrics.ratio.WithLabelValues(t.Name).Set(ratio)
+	k.metrics.full.WithLabelValues(t.Name).Set(full)
+	switch {
+	case ratio >= 1 && !t.IsFull:
+		k.cfg.Logger.Warn("a topic refuses produces, since unfinished jobs fill its retain_size; add workers, raise the size, or purge jobs that need never run",
+			"topic", t.Name, "retain_size", t.Config.RetainSize)
+		defer func() { k.fullSince = time.Now() }()
+		return k.commit(ctx, entry.Keep{Op: entry.SetFull})
+	case ratio < 1 && t.IsFull && time.Since(k.fullSince) >= minFullTime:
+		k.cfg.Logger.Info("a full topic accepts produces again", "topic", t.Name)
+		return k.commit(ctx, entry.Keep{Op: entry.ClearFull})
+	}
+	return nil
+}
+
+// raiseFloor raises the floor as far as the limits on size and age ask, which deletes the records of finished jobs. If
+// no job is left in the topic's range of pinned records, it proposes an entry even for an unchanged floor, to clear
+// that range.
+func (k *keeper) raiseFloor(ctx context.Context, s *keepSurvey, limits Limits, now clock.Time) error {
+	t := k.topic
+	offset, err := k.offsetWithin(s, uint64(limits.Bytes))
+	if err == nil && limits.Age > 0 && s.floor.Offset < s.limit.Offset {
+		offset, err = k.offsetByAge(s, offset, limits.Age, now)
+	}
+	if err != nil {
+		return err
+	}
+	offset = min(offset, s.limit.Offset) // beyond the limit lie jobs that no queue could pin
+	// The floor must not pass a tombstone that has yet to end a job (K3). That bound is applied here and not in the
+	// survey. There, the records that only wait for compaction would count as held, and could make the topic full.
+	offset = min(offset, t.TombstoneLimit(s.queues, s.floor.Offset))
+	offset, err = k.admit(s, offset)
+	if err != nil {
+		return err
+	}
+	hasSpentPins := t.HasPins() && !s.queues.Has(t.Pins.From, t.Pins.To)
+	if offset == s.floor.Offset && !hasSpentPins {
+		return nil
+	}
+	to, err := k.boundaryAt(offset)
+	if err != nil {
+		return err
+	}
+	floors := map[uint64]record.Position{t.ID: to.Position}
+	check, err := k.cfg.Catalog.CheckCuts(ctx, record.BaseTopic(t.Name), floors, time.Now().Add(catalog.IndexPatience))
+	if err != nil {
+		return err
+	}
+	if _, isOutdated := k.cfg.Outdated()[t.Name]; isOutdated && offset > s.floor.Offset {
+		return lead.ErrOutdatedPlan // a topic block was reloaded during the survey
+	}
+	return k.commit(ctx, entry.Keep{Op: entry.RaiseFloor, From: s.floor, To: to, Checked: check})
+}
+
+// admit returns how far the floor may rise towards an offset without passing a reported start.
+func (k *keeper) admit(s *keepSurvey, offset record.Offset) (record.Offset, error) {
+	t := k.topic
+	if offset == s.floor.Offset {
+		k.isWaiting = false
+		k.starts.withdraw(byKeeper, t.ID)
+		return offset, nil
+	}
+	to, err := k.boundaryAt(offset)
+	if err != nil {
+		return 0, err
+	}
+	floor := k.starts.admit(byKeeper, k.agreedLimits(), entry.Cut{Topic: t.ID, Floor: to.Position, Config: t.Config})
+	k.isWaiting = floor < to.Position
+	switch {
+	case !k.isWaiting:
+		return offset, nil
+	case floor <= t.Floor:
+		return s.floor.Offset, nil
+	}
+	admitted, err := k.cfg.Catalog.OffsetFrom(t, floor)
+	return min(admitted, offset), err
+}
+
+// offsetByAge returns the offset to which a limit on age raises the floor, or from if that is higher.
+func (k *keeper) offsetByAge(s *keepSurvey, from record.Offset, age time.Duration, now clock.Time) (record.Offset, error) {
+	young, err := k.cfg.Catalog.OffsetAt(k.topic, now.Cutoff(age).UnixNano())
+	if err != nil {
+		return from, err
+	}
+	to := min(young, s.limit.Offset)
+	if to <= from && young < s.limit.Offset && k.isFromFuture(young, now) {
+		// One stamp from a wrong clock would otherwise keep all later records until its time has come.
+		return k.offsetPastFuture(from, age, now)
+	}
+	if young == s.floor.Offset && young < s.limit.Offset {
+		k.noteExpiry(young, age)
+	}
+	if to <= from {
+		return from, nil
+	}
+	if err := CheckRecord(k.cfg.Catalog, k.topic, to-1, age, now.WithoutGap(age)); err != nil {
+		return from, k.reportTooYoung(err)
+	}
+	return to, nil
+}
+
+func (k *keeper) isFromFuture(offset record.Offset, now clock.Time) bool {
+	if newest := k.cfg.Catalog.TimeIfEvicted(k.topic, offset); newest != 0 {
+		return newest > now.Future().UnixNano()
+	}
+	appended, _, err := k.cfg.Catalog.Probe(k.topic, offset)
+	return err == nil && appended > now.Future().UnixNano()
+}
+
+// offsetPastFuture returns the offset to which the floor may rise when the oldest record has a stamp from the future.
+// Such a record counts as old once a later record of any topic has reached the age. The result is at least from.
+func (k *keeper) offsetPastFuture(from record.Offset, age time.Duration, now clock.Time) (record.Offset, error) {
+	if k.byAge.Age != age {
+		k.byAge = Policy{Limits: Limits{Age: age}}
+	}
+	floor, isRaised := k.nextFloor(&k.byAge, k.topic.Floor, now)
+	if !isRaised {
+		return from, nil
+	}
+	to, err := k.cfg.Catalog.OffsetFrom(k.topic, floor)
+	return max(from, to), err
+}
+
+// offsetWithin returns the offset to which a limit on size raises the floor. The topic may still be too large
+// afterwards, because the floor frees nothing where it passes an unfinished job. The next check counts those records as
+// pinned, and raises the floor further.
+func (k *keeper) offsetWithin(s *keepSurvey, size uint64) (record.Offset, error) {
+	switch {
+	case size == 0 || s.pinned+s.readable <= size:
+		return s.floor.Offset, nil
+	case s.held >= size:
+		return s.limit.Offset, nil
+	}
+	// Aim a 64th below the size. Without that margin, each check might free only a few records, and many would follow.
+	reserved := min(s.pinned+size/64, size)
+	view := k.cfg.Catalog.View()
+	position, err := k.cfg.Catalog.FloorWithin(k.topic, size-reserved)
+	if err == nil && position > k.topic.Floor {
+		err = checkExcess(k.cfg.Catalog, k.topic, position, size-reserved)
+	}
+	if errors.As(err, new(*withinSizeError)) && k.cfg.Catalog.View() == view {
+		k.reportRefusal(err)
+		return s.floor.Offset, nil
+	}
+	if err != nil {
+		return 0, err
+	}
+	return k.cfg.Catalog.OffsetFrom(k.topic, position)
+}
+
+// forgetDead drops the oldest dead jobs if the topic would exceed its size even without any finished job. That unpins
+// their records. Their dead letters stay in the dead-letter topic.
+func (k *keeper) forgetDead(ctx context.Context, s *keepSurvey, size uint64, queues []*machine.Consumer) error {
+	isTooLarge := size > 0 && s.held+s.dead > size
+	if !isTooLarge || s.dead == 0 || k.topic.IsCopy() { // the jobs of a copy must stay equal to those of its source
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
+	defer cancel()
+	share := min(float64(s.held+s.dead-size)/float64(s.dead), 1)
+	for i, q := range queues {
+		var dead float64
+		for j := range s.queues[i].Rows(jobs.Dead, 0) {
+			if j.Offset < s.limit.Offset {
+				dead++
+			}
+		}
+		n, err := k.forgetOldest(ctx, q, int(math.Ceil(dead*share)))
+		if err != nil {
+			return err
+		}
+		if n > 0 {
+			k.cfg.Logger.Warn("a queue forgets its oldest dead jobs early; their letters remain. Redrive or cancel dead jobs, or raise the topic's retain_size",
+				"topic", q.Topic, "queue", q.Name, "jobs", n)
+		}
+	}
+	return nil
+}
+
+// forgetOldest drops a queue's n oldest dead jobs, unless the topic's settings have changed since the survey. The
+// leader must compare the settings here, because the entry does not carry them (I36).
+func (k *keeper) forgetOldest(ctx context.Context, q *machine.Consumer, n int) (count int, _ error) {
+	err := k.settled(ctx, func() error {
+		t, err := k.cfg.Catalog.FindID(k.topic.ID)
+		if err != nil {
+			return err
+		}
+		_, isOutdated := k.cfg.Outdated()[t.Name]
+		if isOutdated || t.Config != k.topic.Config {
+			return lead.ErrOutdatedPlan
+		}
+		// Wait for the outcome even if ctx ends. Otherwise the lock would be released with the entry still queued, and
+		// the jobs could be dropped after a change of the settings that keeps them.
+		count, err = k.cfg.ForgetDead(context.WithoutCancel(ctx), q, n)
+		return err
+	})
+	return count, err
+}
+
+func (k *keeper) commit(ctx context.Context, change entry.Keep) error {
+	change.Topic = k.topic.Name
+	change.ID = k.topic.ID
+	change.Config = k.topic.Config
+	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
+	defer cancel()
+	v, err := k.node.Propose(ctx, entry.ChangeKeep(change), change.String())
+	if err == nil && v == machine.Stale && change.Checked != nil {
+		return lead.ErrOutdatedPlan // the cause may be a cut in another partition, which makes no new check of this one due
+	}
+	return err // any other refusal means that the inputs have changed
+}

@@ -1,0 +1,42 @@
+package retention
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/wire/record"
+)
+
+func TestThePartitionsWithMostWaitingBytesGiveWay(t *testing.T) {
+	require.EqualValues(t, 100, shareOf(nil, 100))
+	require.EqualValues(t, 100, shareOf([]uint64{70, 30}, 100))
+	require.EqualValues(t, 45, shareOf([]uint64{80, 10, 60}, 100))
+	require.Zero(t, shareOf([]uint64{1}, 0))
+}
+
+func TestWaitingBytesAreBoundedOnAnyDisk(t *testing.T) {
+	s := newStarts(nil)
+	for id := range uint64(1024) {
+		s.decided[byCutter][id] = decision{waitingBytes: 1 << 30}
+	}
+	s.divide(1 << 50)
+	require.EqualValues(t, 1<<20, s.share)
+}
+
+func TestFrequentReportsTakeLittleMemory(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		s := newStarts(nil)
+		for position := range record.Position(3600) {
+			s.note(1, position)
+			time.Sleep(time.Second)
+			s.sweep()
+			require.LessOrEqual(t, len(s.reports[1]), 11)
+		}
+		time.Sleep(startLifetime + reportStep)
+		s.sweep()
+		require.Empty(t, s.reports)
+	})
+}

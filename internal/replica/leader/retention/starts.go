@@ -1,0 +1,201 @@
+package retention
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/logd-io/logd/internal/replica/state/entry"
+	"github.com/logd-io/logd/internal/replica/store/catalog"
+	"github.com/logd-io/logd/internal/wire/record"
+)
+
+const (
+	// startLifetime is how long a reported start stays readable at least. Kafka deletes old segments that often.
+	startLifetime = 5 * time.Minute
+	// The reports within one reportStep all end at the same time. So a partition needs one stored report for each step,
+	// however often clients ask.
+	reportStep = 30 * time.Second
+)
+
+// mechanism names a part of retention that raises the floors of single partitions.
+type mechanism int
+
+const (
+	byAgeCuts mechanism = iota
+	byCutter
+	byKeeper
+	mechanisms
+)
+
+// starts remembers which starts of partitions this node has reported to readers, and which floors retention has decided.
+//
+// A Kafka client asks for the start, and fetches from it later. If the floor has moved meanwhile, the client by default jumps
+// to the end without an error. So a floor waits below each start that was reported in the last startLifetime.
+//
+// A report names the floor that retention has decided, even if that floor still waits. For example, the floor is 100, and waits
+// for a reader although retention has decided on 150. The next reader is told 150, so the floor can go there once the first report
+// has ended. If that reader were told 100, a monitor that asks every minute would stop retention for ever.
+type starts struct {
+	catalog *catalog.Catalog
+	epoch   time.Time // the origin of the steps
+
+	// A decision is noted under mu before it is proposed. So a report either names the new floor, or makes it wait.
+	mu        sync.Mutex
+	reports   map[uint64][]reportedStart        // by the partition's id, oldest first; guarded by mu
+	sweptAt   int64                             // the step in which ended reports were last dropped; guarded by mu
+	decided   [mechanisms]map[uint64]decision   // by the partition's id; guarded by mu
+	ageFloors map[time.Duration]record.Position // those that were proposed in this round; guarded by mu
+	share     uint64                            // how many bytes may wait in one partition; guarded by mu
+}
+
+// reportedStart is the lowest start that was reported for a partition during one step.
+type reportedStart struct {
+	position record.Position
+	endsAt   int64 // a step
+}
+
+// decision is a floor that retention has decided for a partition.
+type decision struct {
+	entry.Cut
+	limits   Limits          // the cluster's limits when it was decided
+	admitted record.Position // how far the floor may be rising now; Cut.Floor unless records wait
+
+	// The records from waitsAt up to Cut.Floor wait for readers, and waitingBytes is their size. Both are 0 if no
+	// record waits.
+	waitsAt      record.Position
+	waitingBytes uint64
+}
+
+func newStarts(c *catalog.Catalog) *starts {
+	s := &starts{catalog: c, epoch: time.Now(), reports: make(map[uint64][]reportedStart)}
+	s.forgetDecisions()
+	return s
+}
+
+// ReportStart returns the position at which a reader should begin the partition with an id. Retention by age or size then
+// keeps the records from there on for five minutes, as long as there is free space for them. Only the leader may call it.
+func (e *Enforcer) ReportStart(id uint64) (record.Position, error) {
+	s := e.starts
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	// Look the topic up under the lock. A copy from the caller could have an old floor, while the decision that raised
+	// it is already applied and forgotten. The report would then name deleted records.
+	t, err := s.catalog.FindID(id)
+	if err != nil {
+		return 0, err
+	}
+	start := t.Floor
+	for _, decided := range s.decided {
+		if d, ok := decided[id]; ok && d.Config == t.Config {
+			start = max(start, e.floorToReport(&t, d))
+		}
+	}
+	if floor := s.ageFloors[t.FloorKey().Age]; floor > start && followsFloorOfAge(s.catalog, &t) {
+		start = floor
+	}
+	start = max(min(start, t.PositionAfter), t.Floor)
+	s.note(id, start)
+	return start, nil
+}
+
+// floorToReport returns the floor that a report names for a decision. If a reload has changed the limits since, the next round
+// may keep the records that wait. A reader must not skip those, so it skips only the records whose deletion may be in flight.
+func (e *Enforcer) floorToReport(t *catalog.Topic, d decision) record.Position {
+	if d.admitted == d.Floor { // the usual case, which needs no look at the limits
+		return d.Floor
+	}
+	if _, isOutdated := e.cfg.Outdated()[t.Name]; isOutdated || d.limits != e.agreedLimits() {
+		return d.admitted
+	}
+	return d.Floor
+}
+
+func (s *starts) step() int64 { return int64(time.Since(s.epoch) / reportStep) }
+
+// note adds a report; mu is held.
+func (s *starts) note(id uint64, start record.Position) {
+	endsAt := s.step() + int64(startLifetime/reportStep) + 1
+	// This report lasts longest, so it makes those of the same or a higher start redundant.
+	reports := slices.DeleteFunc(s.reports[id], func(r reportedStart) bool { return r.position >= start })
+	if len(reports) == 0 || reports[len(reports)-1].endsAt < endsAt {
+		reports = append(reports, reportedStart{start, endsAt})
+	}
+	s.reports[id] = reports
+}
+
+// sweep drops the reports that have ended.
+func (s *starts) sweep() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	step := s.step()
+	if step == s.sweptAt {
+		return
+	}
+	s.sweptAt = step
+	for id, reports := range s.reports {
+		s.reports[id] = slices.DeleteFunc(reports, func(r reportedStart) bool { return r.endsAt <= step })
+		if len(s.reports[id]) == 0 {
+			delete(s.reports, id)
+		}
+	}
+}
+
+// forgetDecisions drops all decided floors, which are void once this node's term has ended. The reports stay, since the
+// node may be elected again while they last.
+func (s *starts) forgetDecisions() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for by := range s.decided {
+		if s.decided[by] == nil || len(s.decided[by]) > 0 {
+			s.decided[by] = make(map[uint64]decision)
+		}
+	}
+	s.ageFloors = nil
+}
+
+// withdraw drops a mechanism's decision for a partition.
+func (s *starts) withdraw(by mechanism, id uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.decided[by], id)
+}
+
+// withdrawAgeFloors forgets the common floors that the last round proposed. By now they are applied, or have failed.
+func (s *starts) withdrawAgeFloors() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.ageFloors = nil
+}
+
+// admitAgeFloors divides common floors into those that may be proposed, and those that would pass a reported start. For
+// a blocked floor, ageCuts cuts the topics of that age one by one, so that only the reported partitions wait.
+func (s *starts) admitAgeFloors(floors []entry.Floor) (admitted, blocked []entry.Floor) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	byAge := make(map[time.Duration]record.Position, len(floors))
+	for _, f := range floors {
+		byAge[f.Age] = f.Position
+	}
+	isBlocked := make(map[time.Duration]bool)
+	for id, reports := range s.reports {
+		t, err := s.catalog.FindID(id)
+		age := t.FloorKey().Age
+		isPassed := max(reports[0].position, t.Floor) < min(byAge[age], t.PositionAfter)
+		if err == nil && isPassed && followsFloorOfAge(s.catalog, &t) {
+			isBlocked[age] = true
+		}
+	}
+	for _, f := range floors {
+		if isBlocked[f.Age] {
+			blocked = append(blocked, f)
+			continue
+		}
+		admitted = append(admitted, f)
+		if s.ageFloors == nil {
+			s.ageFloors = make(map[time.Duration]record.Position)
+		}
+		s.ageFloors[f.Age] = f.Position
+	}
+	return admitted, blocked
+}

@@ -1,0 +1,22 @@
+package replica
+
+import (
+	"context"
+	"errors"
+
+	"github.com/logd-io/logd/internal/wire/record"
+)
+
+// LegacyBatch returns a batch with one part for the default topic, in the layout that needs no topics.
+func LegacyBatch(count uint32, records []byte, timestamp int64) Batch {
+	return Batch{
+		Legacy: true, Count: count, Timestamp: timestamp,
+		Parts: []record.Part{{Topic: record.DefaultTopic, Count: count, Records: records}},
+	}
+}
+
+// EnableTopics does nothing, since every format that this version serves has topics.
+func (r *Replica) EnableTopics(context.Context) error { return nil }
+
+// ErrTopicsDisabled is never returned. It stays for programs that test for it.
+var ErrTopicsDisabled = errors.New("topics are not enabled in this cluster")

@@ -1,0 +1,80 @@
+package replica
+
+import (
+	"context"
+	"maps"
+
+	"github.com/logd-io/logd/internal/replica/leader/retention"
+	"github.com/logd-io/logd/internal/replica/state/entry"
+	"github.com/logd-io/logd/internal/replica/store/catalog"
+	"github.com/logd-io/logd/internal/wire/record"
+)
+
+// Loss describes the records that a change of Retain deletes at once.
+type Loss = retention.Loss
+
+func (r *Replica) openRetention() {
+	r.retention = retention.NewEnforcer(retention.Config{
+		Catalog: r.topics, Log: r.store.Log(), Clock: r.clock, Settings: r.settings, SegmentBytes: r.cfg.SegmentBytes,
+		Agreed: r.cfg.AgreedRetain, Outdated: r.sparedTopics, ForgetDead: r.consumers.ForgetDead,
+		FlushTo: func(position record.Position) {
+			if p := r.Packer(); p != nil {
+				p.FlushTo(position)
+			}
+		},
+		SpareBytes: r.spareBytes, Logger: r.logger.With("node", r.cfg.ID), Registerer: r.cfg.Registerer,
+	}, r.cfg.Retain)
+}
+
+// sparedTopics returns Config.OutdatedTopics, and the partitions that logd topic restore has yet to finish. The queues of a
+// restored topic return last, so its dead letters would meanwhile expire by the cluster's age instead of their dead_age.
+func (r *Replica) sparedTopics() map[string]record.TopicConfig {
+	outdated := r.cfg.OutdatedTopics()
+	restoring := r.topics.Restoring()
+	if len(restoring) == 0 {
+		return outdated
+	}
+	spared := make(map[string]record.TopicConfig)
+	maps.Copy(spared, outdated)
+	for _, t := range restoring {
+		spared[t.Name] = t.Config
+	}
+	return spared
+}
+
+// spareBytes returns this node's free space above its reserve. It is 0 near the reserve, and while a follower is below its own.
+func (r *Replica) spareBytes() uint64 {
+	available, reserve, _ := r.reserve.State()
+	if e := r.engine.Load(); e == nil || e.followers.IsAnyLow() || r.reserve.IsTight() {
+		return 0
+	}
+	return available - min(reserve, available)
+}
+
+// ReportStart returns where a reader should begin a partition, and keeps that start readable for some minutes; see
+// retention.Enforcer.ReportStart.
+func (r *Replica) ReportStart(id uint64) (record.Position, error) { return r.retention.ReportStart(id) }
+
+// Retain replaces Config.Retain, which applies while this node leads. Give every node the same limits. It does not bring
+// deleted records back. It waits for a deletion that is in flight, so that none by the old limits follows.
+func (r *Replica) Retain(limits Retain) { r.retention.SetLimits(limits) }
+
+// Loss returns what new limits would delete; see retention.Enforcer.Loss.
+func (r *Replica) Loss(to Retain) (Loss, error) { return r.retention.Loss(to) }
+
+// TopicFloors is Loss for single topics; see retention.Enforcer.TopicFloors.
+func (r *Replica) TopicFloors(ctx context.Context, to Retain, isExempt func(name string) bool) (func(catalog.Topic) record.Position, error) {
+	return r.retention.TopicFloors(ctx, to, isExempt)
+}
+
+// SetLowest deletes the records below the position from all topics without a retention age of their own. Each node then
+// removes as much of its log as it can. Only the leader may call it. Retention proposes the same entry according to
+// Config.Retain.
+func (r *Replica) SetLowest(ctx context.Context, position record.Position) error {
+	e := r.engine.Load()
+	if e == nil {
+		return ErrNotRunning
+	}
+	_, err := e.Propose(ctx, entry.SetLowest(position), "set lowest position")
+	return err
+}

@@ -1,0 +1,104 @@
+// Package identity defines the permanent ids of nodes and clusters:
+//
+//	node     <certificate name>.<8 hexadecimal digits, made with its data directory>
+//	cluster  uuid in its canonical form
+//
+// It belongs to the replica's state layer. Not promised to importers outside this repository.
+package identity
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/logd-io/logd/internal/wire/record"
+)
+
+const (
+	// MaxNodeID is the maximum length of a node id. It lets an id fit into one sector of the stable store, and into
+	// one tag.
+	MaxNodeID = 200
+	// SuffixLen is the length of a node id's last part.
+	SuffixLen = 8
+)
+
+// NameOf returns the certificate name in a node id, "" if id is not the id of a node.
+func NameOf(id string) string {
+	if CheckNode(id) != nil {
+		return ""
+	}
+	return id[:len(id)-1-SuffixLen]
+}
+
+// CheckNode returns a *record.InvalidError unless id is the id of a node.
+func CheckNode(id string) error {
+	i := len(id) - 1 - SuffixLen
+	if i < 1 || len(id) > MaxNodeID || id[i] != '.' {
+		return &record.InvalidError{Field: "id", Why: fmt.Sprintf("%q is not <name>.<%d hex>", id, SuffixLen)}
+	}
+	for _, c := range []byte(id[i+1:]) {
+		if !isHexDigit(c) {
+			return &record.InvalidError{Field: "id", Why: fmt.Sprintf("%q is not <name>.<%d hex>", id, SuffixLen)}
+		}
+	}
+	return nil
+}
+
+// isHexDigit refuses upper case, since ids are compared as strings.
+func isHexDigit(c byte) bool { return '0' <= c && c <= '9' || 'a' <= c && c <= 'f' }
+
+// CheckCluster returns a *record.InvalidError unless u is a uuid in its canonical form, so that
+// two clusters are the same if the strings are equal.
+func CheckCluster(u string) error {
+	ok := len(u) == 36
+	for i := 0; ok && i < len(u); i++ {
+		switch i {
+		case 8, 13, 18, 23:
+			ok = u[i] == '-'
+		default:
+			ok = isHexDigit(u[i])
+		}
+	}
+	if !ok {
+		return &record.InvalidError{Field: "cluster id", Why: fmt.Sprintf("%q is not a canonical uuid", u)}
+	}
+	return nil
+}
+
+// Correct returns the trusted id of which id is a corrupt copy, or id if there is none. The ids are uuids, or the last
+// parts of node ids. Both are random, so two that agree in seven of eight characters have the same origin. An id that
+// differs more may be right: the log of a node that catches up names the predecessors of that node and of its cluster.
+func Correct(id string, trusted ...string) string {
+	if slices.Contains(trusted, id) {
+		return id
+	}
+	for _, t := range trusted {
+		if len(t) != len(id) {
+			continue
+		}
+		differing := 0
+		for i := range len(id) {
+			if id[i] != t[i] {
+				differing++
+			}
+		}
+		if differing <= len(id)/8 {
+			return t
+		}
+	}
+	return id
+}
+
+// SuffixOf returns the random last part of a node id, "" if id is not the id of a node.
+func SuffixOf(id string) string {
+	if CheckNode(id) != nil {
+		return ""
+	}
+	return id[len(id)-SuffixLen:]
+}
+
+// MismatchError refuses data or a request of the cluster Got on a node that is bound to another cluster.
+type MismatchError struct{ Bound, Got string }
+
+func (e *MismatchError) Error() string {
+	return fmt.Sprintf("node belongs to cluster %s, not %s", e.Bound, e.Got)
+}

@@ -1,0 +1,90 @@
+package machine
+
+import (
+	"slices"
+
+	"github.com/logd-io/logd/internal/replica/state/manifest"
+	"github.com/logd-io/logd/internal/wire/record"
+)
+
+// erase hides records, and finishes their jobs, so a dead letter in flight is refused. TooManyJobs means that rows may be
+// left, and the leader must repeat the entry (M1).
+func (m *Machine) erase(e *manifest.Erase, result *Result) Verdict {
+	s := m.topics
+	t := s.byID.Get(e.Topic)
+	e.KeepsKeys = t.HasKeys()
+	switch {
+	case t == nil && e.Ranges != nil:
+		return NotFound
+	case e.Ranges != nil && IsRestoring(s.links, t.Name):
+		// The restore would bring the records back, or has yet to copy some of them.
+		return Restoring
+	case slices.ContainsFunc(e.Ranges, func(r manifest.Range) bool { return r.From >= r.To || r.To > t.Next }):
+		// A range beyond the topic's end would hide records that are appended later.
+		return NotDelivered
+	case s.overlapsOlderErasure(t, e):
+		return TooManyErasures
+	}
+	if !s.packs.Erase(e, m.Applied, m.Next) {
+		return TooManyErasures
+	}
+	if t.HasKeys() {
+		s.byID.Edit(t.ID).Keys.Due = t.Next
+	}
+	s.Changes++
+	if record.CheckTopic(e.Searched) == nil {
+		// A trim may have taken the records first. A restore would bring them back all the same.
+		s.erased.note(e.Searched, e.Time)
+	}
+	if e.Ranges == nil {
+		return Accepted
+	}
+	if e.Time != 0 {
+		s.erased.note(t.Name, e.Time)
+	}
+	if t.HasKeys() && slices.ContainsFunc(e.Ranges, func(r manifest.Range) bool { return r.To == t.Next }) {
+		m.noteErasedEnd(s.byID.Edit(t.ID), t.Next)
+	}
+	for _, name := range s.queues.of(t.Name) {
+		if s.consumers.Get(name).JobRows == 0 {
+			continue
+		}
+		c := s.consumers.Edit(name)
+		for _, r := range e.Ranges {
+			effect := c.Jobs.Erase(r.From, r.To, t.IsCopy(), rowBudget-m.rowsChanged)
+			m.rowsChanged += effect.Dropped
+			c.Skipped += effect.Skipped
+			s.settleLetters(c, effect.Settled...)
+		}
+		s.noteJobs(c)
+		result.touch(c)
+	}
+	if m.rowsChanged >= rowBudget {
+		return TooManyJobs
+	}
+	return Accepted
+}
+
+// usesErased reports whether a mark would deliver or copy a record of t that was erased after its proposer had read it.
+func (s *topics) usesErased(t *Topic, mark *record.Mark) bool {
+	if len(s.packs.Erasures) == 0 {
+		return false
+	}
+	offset := mark.Offset
+	if mark.IsRedrive() {
+		offset--
+	} else if !mark.Queue || !needsRecord(mark.Action) {
+		return false
+	}
+	return len(s.packs.Erasures.In(t.ID, offset, offset+1)) > 0
+}
+
+// needsRecord reports whether the state machine refuses an action on a job whose record is erased.
+func needsRecord(a record.Action) bool {
+	switch a {
+	case record.Lease, record.Adopt, record.Retry, record.GiveUp:
+		return true
+	default:
+		return false
+	}
+}

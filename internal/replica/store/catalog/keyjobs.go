@@ -1,0 +1,52 @@
+package catalog
+
+import (
+	"errors"
+
+	"github.com/logd-io/logd/internal/wire/record"
+)
+
+// ErrPinsNotIndexed refuses a search among pinned records in format 3, whose key files lack them.
+var ErrPinsNotIndexed = errors.New("the index lacks pinned records")
+
+// KeyOffsets is a page of the offsets at which a key may have jobs.
+type KeyOffsets struct {
+	Offsets []record.Offset // ascending
+	More    bool
+	Next    record.Offset // with More, where the next page begins
+}
+
+// OffsetsOfKey looks at up to n rows of a key from an offset on, as queues see the topic: with pinned records, and with those that
+// a tombstone has deleted. It reads no record, so an offset may be unpinned by now. Its errors are those of ReadKey, and ErrPinsNotIndexed.
+func (c *Catalog) OffsetsOfKey(id uint64, key []byte, from record.Offset, n int) (page KeyOffsets, _ error) {
+	err := c.withKeys(id, func(readable *topicKeys) error {
+		k := *readable // withKeys compares the floor of the original
+		if from < k.Pins.To {
+			if err := k.checkPinsIndexed(); err != nil {
+				return err
+			}
+			k.Topic = k.WithPins()
+		}
+		rows, err := k.find(&KeyQuery{Key: key, WithDeleted: true, From: from, MaxRecords: n}, new(record.Offset))
+		page = KeyOffsets{More: len(rows) > n}
+		for _, r := range rows[:min(len(rows), n)] {
+			page.Next = r.Offset + 1
+			if !r.IsTombstone {
+				page.Offsets = append(page.Offsets, r.Offset)
+			}
+		}
+		return err
+	})
+	return page, err
+}
+
+// checkPinsIndexed returns an error if a search could miss a pinned record.
+func (k *topicKeys) checkPinsIndexed() error {
+	if !k.Keys.CoversPins() {
+		return ErrPinsNotIndexed
+	}
+	for range k.view.Unindexed(&k.Topic) {
+		return ErrNotIndexed
+	}
+	return nil
+}

@@ -1,0 +1,80 @@
+package catalog
+
+import (
+	"errors"
+
+	"github.com/logd-io/logd/internal/replica/state/machine"
+	"github.com/logd-io/logd/internal/wire/record"
+)
+
+// KeyVersion is a key's newest record in one partition.
+type KeyVersion struct {
+	Topic       string // the partition's name
+	Offset      record.Offset
+	Position    record.Position
+	IsTombstone bool
+}
+
+// VersionsOfKey returns a key's newest record in each partition that has one at or after the position since. The topic may be
+// named by any of its partitions. It sees pinned records as queues do, and reads only the index. It also returns the position up
+// to which it has searched. Its errors are those of ReadKey.
+func (c *Catalog) VersionsOfKey(topic string, key []byte, since record.Position) (versions []KeyVersion, end record.Position, _ error) {
+	first, err := c.Find(record.BaseTopic(topic))
+	if err != nil {
+		return nil, 0, err
+	}
+	hash := record.HashKey(key)
+	err = c.withScope(c.wholeKeysOf, first.ID, func(k *topicKeys) error {
+		versions = nil
+		end = k.Position
+		homes := machine.HomesOf(key, k.Config.PartitionCount())
+		for i, number := range k.whole.numbers {
+			p, err := k.partition(i).withIndexedPins()
+			if err != nil {
+				return err
+			}
+			if p.PositionAfter <= since || homes.Excludes(&p.Topic.Topic, number) {
+				continue
+			}
+			r, ok, err := p.last(hash, p.runs().Between(since, p.PositionAfter), false)
+			if err != nil {
+				return err
+			}
+			if ok && r.Position >= since {
+				versions = append(versions, KeyVersion{p.Name, r.Offset, r.Position, r.IsTombstone})
+			}
+		}
+		return nil
+	})
+	return versions, end, err
+}
+
+// withIndexedPins returns a copy of k that also finds pinned records. In format 3 the index lacks them, and k stays as it is.
+func (k *topicKeys) withIndexedPins() (*topicKeys, error) {
+	if !k.HasPins() {
+		return k, nil
+	}
+	err := k.checkPinsIndexed()
+	if errors.Is(err, ErrPinsNotIndexed) {
+		return k, nil
+	}
+	pinned := *k // withScope compares the floor of the original
+	pinned.Topic = k.WithPins()
+	return &pinned, err
+}
+
+// MayLackTombstone reports whether another partition than t may have had a tombstone for a key of t after a position, which a
+// trim or retention has deleted since.
+func (c *Catalog) MayLackTombstone(t *Topic, after record.Position) bool {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	if after >= machine.OverlapOf(c.stagedPartitions(t.ID)).LossEnd {
+		return false
+	}
+	for other := range c.stagedPartitions(t.ID) {
+		if other.ID != t.ID && (other.Keys.TombstoneEnd > 0 || other.Keys.Horizon > 0) {
+			return true
+		}
+	}
+	return false
+}

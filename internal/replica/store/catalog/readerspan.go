@@ -1,0 +1,261 @@
+package catalog
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/logd-io/logd/internal/replica/store/pack"
+	"github.com/logd-io/logd/internal/wire/record"
+)
+
+// This file turns the two ends of a Query into an offset in each partition.
+
+// Point is an end of a Reader's range. The zero value is the beginning of the topic.
+type Point struct {
+	// Time, if set, means the first record that was appended at or after it, in unix ns, or else the topic's end.
+	Time *int64
+	// Last, if set, means so many offsets before the end of each partition.
+	Last *uint64
+}
+
+// bound is a Point that no longer depends on the moment. It is small enough for a bookmark: in each partition, it lies last
+// offsets before the first record from the position on.
+type bound struct {
+	position record.Position
+	last     uint64
+	// offsetSum is the sum of those first records' offsets when the bound was made. Only a from with last has it.
+	offsetSum uint64
+}
+
+// readerSpan is the range of a Reader.
+type readerSpan struct {
+	from        *boundSearch
+	until       *boundSearch // nil: the range has no newer end
+	firstOffset record.Offset
+	// isFromOffset says that the reader begins at firstOffset in partition 0, and at offset 0 in the others. A bookmark needs
+	// only firstOffset, since its sums reveal a loss after offset 0.
+	isFromOffset bool
+
+	starts map[int]record.Offset // the first offset of those partitions that do not begin at the reader's position
+	stops  map[int]record.Offset // where the partitions end, in the direction of reading; nil: with their records
+
+	// slack is how far compaction or retention has raised the offsets at from.position since the bookmark. Each partition
+	// begins that much earlier, since the sum does not tell which one it was. An additional old record is better than a gap.
+	slack uint64
+}
+
+// boundSearch finds a bound and its offsets. It keeps what it has found, so it gets further each time the bucket responds.
+type boundSearch struct {
+	bound
+	point     *Point // nil once the position is known
+	logEnd    *record.Position
+	positions map[int]record.Position
+	offsets   map[int]record.Offset // at the position
+}
+
+func newBoundSearch(point *Point, known bound) *boundSearch {
+	return &boundSearch{bound: known, point: point, positions: map[int]record.Position{}, offsets: map[int]record.Offset{}}
+}
+
+func newSpan(q *Query) readerSpan {
+	s := readerSpan{from: newBoundSearch(&q.From, bound{}), firstOffset: q.Offset, starts: q.Offsets}
+	s.isFromOffset = q.Offset > 0 || q.Clean != nil && q.From == Point{}
+	if q.Until != nil {
+		s.until = newBoundSearch(q.Until, bound{})
+	}
+	return s
+}
+
+// resumeSpan returns the range of a reader that continues at a bookmark.
+func resumeSpan(q *Query, b *readerBookmark) (readerSpan, error) {
+	s := readerSpan{from: newBoundSearch(nil, b.from), firstOffset: b.firstOffset, isFromOffset: b.firstOffset > 0, starts: q.Offsets}
+	wantsEnd := q.Until != nil || q.Backward
+	switch {
+	case b.hasUntil == 1 && wantsEnd:
+		s.until = newBoundSearch(nil, b.until)
+	case b.until.last > 0:
+		return s, fmt.Errorf("%w: its range leaves out the last records of each partition, so a reader cannot go on beyond it; repeat until", ErrBookmark)
+	case q.Until != nil && !q.Backward:
+		s.until = newBoundSearch(q.Until, bound{})
+	}
+	return s, nil
+}
+
+// mark returns b with the range.
+func (s *readerSpan) mark(b readerBookmark) readerBookmark {
+	b.firstOffset = s.firstOffset
+	b.from = s.from.bound
+	if s.until != nil {
+		b.hasUntil = 1
+		b.until = s.until.bound
+	}
+	return b
+}
+
+// resolveSpan sets the starts, the stops and the reader's position. After an error it can be repeated.
+func (r *Reader) resolveSpan(topics []Topic) error {
+	s := &r.span
+	lows, err := r.resolveFrom(topics)
+	if err != nil {
+		return err
+	}
+	var highs map[int]record.Offset
+	if s.until != nil {
+		if err := s.until.findPosition(r.c, topics); err != nil {
+			return err
+		}
+		// A range ends before an open transaction, so that it can be complete without a wait.
+		s.until.position = min(s.until.position, r.stableEnd)
+		if !r.query.Backward || s.until.last > 0 {
+			highs, err = s.until.findOffsets(r.c, topics)
+			if err != nil {
+				return err
+			}
+			highs = lowered(highs, s.until.last)
+		}
+	}
+	if r.query.Backward {
+		s.stops = lows
+		if highs != nil {
+			s.starts = highs
+		}
+		if s.until != nil && r.resumed == nil {
+			r.position = s.until.position
+		}
+		return nil
+	}
+	s.stops = highs
+	switch {
+	case s.isFromOffset:
+		s.starts = map[int]record.Offset{}
+		for i := range topics {
+			s.starts[partitionOf(topics[i].Name)] = 0
+		}
+		s.starts[0] = s.firstOffset
+	case lows != nil:
+		s.starts = lows
+	default:
+		r.position = max(r.position, s.from.position)
+	}
+	return nil
+}
+
+// resolveFrom returns the lowest offset of the range in each partition, or nil if a position says as much.
+func (r *Reader) resolveFrom(topics []Topic) (map[int]record.Offset, error) {
+	from := r.span.from
+	if err := from.findPosition(r.c, topics); err != nil {
+		return nil, err
+	}
+	if from.last == 0 && (!r.query.Backward || from.position == 0) {
+		return nil, nil
+	}
+	offsets, err := from.findOffsets(r.c, topics)
+	if err != nil || from.last == 0 {
+		return offsets, err
+	}
+	var sum uint64
+	for _, offset := range offsets {
+		sum += uint64(offset)
+	}
+	if r.resumed != nil {
+		r.span.slack = sum - min(sum, from.offsetSum)
+		return lowered(lowered(offsets, from.last), r.span.slack), nil
+	}
+	from.offsetSum = sum
+	lows := lowered(offsets, from.last)
+	if r.query.Backward {
+		return lows, nil
+	}
+	// A partition may have fewer records left. Those were gone before the reader began, so it has not missed them.
+	readable := map[int]record.Offset{}
+	return readable, findInEach(readable, topics, func(t Topic) (record.Offset, error) { return r.c.ReadableFrom(t, lows[partitionOf(t.Name)]) })
+}
+
+func lowered(offsets map[int]record.Offset, by uint64) map[int]record.Offset {
+	lower := make(map[int]record.Offset, len(offsets))
+	for number, offset := range offsets {
+		lower[number] = offset - min(offset, record.Offset(by))
+	}
+	return lower
+}
+
+// findPosition turns the point into a bound.
+func (s *boundSearch) findPosition(c *Catalog, topics []Topic) error {
+	switch {
+	case s.point == nil:
+	case s.point.Last != nil:
+		s.bound = bound{position: StablePosition(topics), last: *s.point.Last}
+	case s.point.Time != nil:
+		// The search may take several calls. A partition that it has finished may get records meanwhile, which lie after this end.
+		s.logEnd = cmp.Or(s.logEnd, new(topics[0].Position))
+		err := findInEach(s.positions, topics, func(t Topic) (record.Position, error) { return c.positionAt(t, *s.point.Time) })
+		if err != nil {
+			return err
+		}
+		s.position = *s.logEnd
+		for _, position := range s.positions {
+			s.position = min(s.position, position)
+		}
+	}
+	s.point = nil
+	return nil
+}
+
+// positionAt returns the position of the first record of t that was appended at or after a time, or else the log's end.
+func (c *Catalog) positionAt(t Topic, unixNano int64) (record.Position, error) {
+	offset, err := c.OffsetAt(t, unixNano)
+	if err != nil || offset >= t.Next {
+		return t.Position, err
+	}
+	position, _, err := c.Locate(t, offset)
+	return position, err
+}
+
+// findOffsets returns each partition's first offset from the bound's position on.
+func (s *boundSearch) findOffsets(c *Catalog, topics []Topic) (map[int]record.Offset, error) {
+	return s.offsets, findInEach(s.offsets, topics, func(t Topic) (record.Offset, error) { return c.OffsetFrom(t, s.position) })
+}
+
+// findInEach adds the result of find for each partition that found lacks.
+func findInEach[T any](found map[int]T, topics []Topic, find func(Topic) (T, error)) error {
+	var search parallelSearch
+	for _, t := range topics {
+		number := partitionOf(t.Name)
+		if _, isKnown := found[number]; isKnown {
+			continue
+		}
+		result, err := find(t)
+		if err == nil {
+			found[number] = result
+		} else if !search.goesOnAfter(err) {
+			return err
+		}
+	}
+	return search.pending
+}
+
+// parallelSearch lets a loop over partitions pass those that wait for the bucket, so that their requests run in parallel.
+type parallelSearch struct {
+	pending error // of the first partition that waits
+	waiting int
+}
+
+// goesOnAfter notes a partition's error, and reports whether the loop should try the next partition.
+func (s *parallelSearch) goesOnAfter(err error) bool {
+	if !pack.IsPending(err) {
+		return false
+	}
+	s.pending = cmp.Or(s.pending, err)
+	s.waiting++
+	return s.waiting < parallelReads
+}
+
+// setStop gives p the end of the range. A partition that is newer than the range has no record in it. The caller moves p.
+func (r *Reader) setStop(p *mergedPartition) {
+	if r.query.Backward {
+		p.lowest = r.span.stops[p.number]
+		return
+	}
+	p.stop = r.span.stops[p.number]
+	p.hasStop = r.span.stops != nil
+}

@@ -1,0 +1,75 @@
+package catalog
+
+import (
+	"cmp"
+	"sort"
+
+	"github.com/logd-io/logd/internal/replica/store/pack"
+	"github.com/logd-io/logd/internal/wire/record"
+)
+
+// BytesFrom returns the size of t's readable records from a position on, before compression. It counts whole batches.
+func (c *Catalog) BytesFrom(t Topic, position record.Position) (_ uint64, err error) {
+	position = max(position, t.Floor)
+	if t.AllowsHoles() && position < c.View().Packed && c.Visibility(&t).IsSparse() {
+		return c.compactedBytesFrom(&t, position)
+	}
+	var p point
+	if position <= t.Floor {
+		p, err = c.floorOf(&t)
+	} else {
+		p, err = c.seek(&t, position, anyTime)
+	}
+	if err != nil {
+		return 0, err
+	}
+	return t.Bytes - p.bytes, nil
+}
+
+// compactedBytesFrom adds up chunks, since the running count of bytes includes what compaction has removed.
+func (c *Catalog) compactedBytesFrom(t *Topic, position record.Position) (bytes uint64, _ error) {
+	err := c.withView(t, func(v *View) error {
+		unpacked, err := c.seekIn(v, t, max(position, v.LogFloor()), anyTime)
+		if err != nil {
+			return err
+		}
+		packed, err := c.packsOf(t).RecordBytes(v.Runs, t.ID, position, t.PositionAfter)
+		if err == nil {
+			bytes = packed + t.Bytes - unpacked.bytes
+		}
+		return err
+	})
+	return bytes, err
+}
+
+// FloorWithin returns the lowest floor that leaves at most that many bytes of t, as BytesFrom counts them. With an error
+// the floor may be too low, but never too high. It needs no bucket: an evicted chunk stays until all of it may go.
+func (c *Catalog) FloorWithin(t Topic, bytes uint64) (_ record.Position, failed error) {
+	t = t.with(pack.NoRequest)
+	var cut *pack.Chunk // the evicted chunk around the lowest position so far that leaves few enough bytes
+	bytesFrom := func(position record.Position) (uint64, error) {
+		n, err := c.BytesFrom(t, position)
+		k := evictedChunk(err)
+		if k != nil {
+			n, err = c.BytesFrom(t, k.End)
+		}
+		if n <= bytes {
+			cut = k
+		}
+		return n, err
+	}
+	if n, err := bytesFrom(t.Floor); !t.HasRecords() || err == nil && n <= bytes {
+		return t.Floor, nil
+	}
+	above := sort.Search(int(t.PositionAfter-t.Floor), func(i int) bool {
+		n, err := bytesFrom(t.Floor + record.Position(i))
+		failed = cmp.Or(failed, err)
+		return n <= bytes
+	})
+	floor := t.Floor + record.Position(above)
+	// The search has counted none of this chunk, so a floor inside it could delete more than the limit asks for.
+	if cut != nil {
+		floor = max(t.Floor, min(floor, cut.Position))
+	}
+	return floor, failed
+}

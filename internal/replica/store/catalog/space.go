@@ -1,0 +1,154 @@
+package catalog
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/logd-io/logd/internal/replica/store/pack"
+	"github.com/logd-io/logd/internal/wire/record"
+)
+
+// candidates is how many of the largest topics Holder compares. Refused produces call it.
+const candidates = 16
+
+// space is a measurement of the topics' stored bytes. It is immutable.
+type space struct {
+	topics  map[uint64]topicSpace
+	largest []uint64
+
+	unpacked      uint64
+	unpackedSince time.Time
+
+	// While the packs have this usage, topics only grow. So the next measurement visits only those that have changed.
+	packed   *pack.Usage
+	bookmark Bookmark
+	grown    map[uint64]uint64 // the current stored bytes of the topics that have; only MeasureSpace uses and changes it
+}
+
+type topicSpace struct {
+	stored, written uint64
+	removed         uint64 // of written, by retention and compaction; 0 unless the topic is compacted
+	floor           record.Position
+}
+
+// storedOf returns the stored bytes of t. What it has gained since the measurement is in the log.
+func (s *space) storedOf(t *Topic) uint64 {
+	then, isMeasured := s.topics[t.ID]
+	if !isMeasured && t.Floor >= t.split {
+		then.written = t.splitBytes // the default topic's count begins there
+	}
+	return then.stored + t.Bytes - min(then.written, t.Bytes)
+}
+
+// MeasureSpace adds each topic's records in the log to its bytes in the packs of v, for Extent, Holder and Backlog. It reports
+// false if it should be called again. Records that were packed after v count with their size in the log. One goroutine at a
+// time may call it.
+func (c *Catalog) MeasureSpace(v *View, packed *pack.Usage) bool {
+	if last := c.space.Load(); last.packed == packed {
+		return c.measureGrowth(*last)
+	}
+	s := &space{topics: make(map[uint64]topicSpace, len(c.space.Load().topics)), packed: packed, bookmark: c.bookmark(), grown: make(map[uint64]uint64)}
+	names := slices.Collect(c.namesFrom(""))
+	c.SortByID(names) // once a flush has passed v, each topic needs a lookup in an index
+	for _, name := range names {
+		t, err := c.Find(name)
+		if errors.Is(err, ErrNotFound) {
+			continue
+		} else if err != nil {
+			return false
+		}
+		var unpacked uint64
+		if p, err := c.seek(new(t.with(pack.NoRequest)), v.Packed, anyTime); err == nil { // a corrupt index has an alarm of its own
+			unpacked = t.Bytes - p.bytes
+		}
+		stored := uint64(packed.Topics[t.ID]) + unpacked
+		var removed uint64
+		if t.Keys.Through > 0 && packed.Unknown == nil {
+			removed = t.Bytes - min(uint64(packed.Records[t.ID])+unpacked, t.Bytes)
+		}
+		s.topics[t.ID] = topicSpace{stored, t.Bytes, removed, t.Floor}
+		s.unpacked += unpacked
+		s.rank(t.ID)
+	}
+	c.showSpace(s)
+	return true
+}
+
+// measureGrowth adds the records that were appended since s.
+func (c *Catalog) measureGrowth(s space) (isComplete bool) {
+	names, next, _ := c.ChangedSince(s.bookmark, EveryTopic)
+	s.largest = slices.Clone(s.largest)
+	defer c.showSpace(&s) // also after a failure, since grown has changed
+	for _, name := range names {
+		t, err := c.Find(name)
+		if errors.Is(err, ErrRestoring) {
+			return false
+		}
+		if stored := s.storedOf(&t); err == nil && stored > s.counted(t.ID) {
+			s.unpacked += stored - s.counted(t.ID)
+			s.grown[t.ID] = stored
+			s.rank(t.ID)
+		}
+	}
+	s.bookmark = next
+	return true
+}
+
+// counted returns a topic's stored bytes at the last measurement.
+func (s *space) counted(id uint64) uint64 { return max(s.topics[id].stored, s.grown[id]) }
+
+// rank gives a topic its place among the largest, if any.
+func (s *space) rank(id uint64) {
+	s.largest = slices.DeleteFunc(s.largest, func(other uint64) bool { return other == id })
+	i, _ := slices.BinarySearchFunc(s.largest, s.counted(id), func(other, stored uint64) int { return cmp.Compare(stored, s.counted(other)) })
+	s.largest = slices.Insert(s.largest, i, id)[:min(len(s.largest)+1, candidates)]
+}
+
+func (c *Catalog) showSpace(s *space) {
+	s.unpackedSince = time.Now()
+	if oldest, err := c.log.BatchAt(c.log.Lowest()); err == nil {
+		s.unpackedSince = time.Unix(0, oldest.Timestamp)
+	}
+	c.space.Store(s)
+}
+
+// Backlog returns the size of the retained records that only the log has, and when the oldest unpacked record was appended.
+func (c *Catalog) Backlog() (bytes uint64, since time.Time) {
+	s := c.space.Load()
+	return s.unpacked, s.unpackedSince
+}
+
+// stored returns the stored bytes of t, whose readable records have that size.
+func (c *Catalog) stored(t *Topic, bytes uint64) uint64 {
+	s := c.space.Load()
+	if s.topics[t.ID].floor != t.Floor && !t.HasPins() { // the measurement includes deleted records
+		return min(s.storedOf(t), bytes)
+	}
+	return s.storedOf(t)
+}
+
+// Holder returns the topic with most stored bytes. There is none while no topic has records.
+func (c *Catalog) Holder() (largest Topic, ok bool) {
+	c.lockReadable(c.mu.RLocker())
+	defer c.mu.RUnlock()
+	s := c.space.Load()
+	most := uint64(0)
+	compare := func(id uint64) {
+		t, err := c.findID(id)
+		hasData := err == nil && (t.HasRecords() || t.HasPins()) // the measurement may still count deleted records
+		if hasData && s.storedOf(&t) > most {
+			largest, most = t, s.storedOf(&t)
+		}
+	}
+	for _, id := range s.largest {
+		compare(id)
+	}
+	if len(c.byID) <= candidates { // these include topics that are newer than the measurement
+		for id := range c.byID {
+			compare(id)
+		}
+	}
+	return largest, most > 0
+}

@@ -1,0 +1,115 @@
+package pack
+
+import (
+	"cmp"
+	"math"
+	"slices"
+
+	"github.com/logd-io/logd/internal/replica/state/manifest"
+	"github.com/logd-io/logd/internal/wire/record"
+)
+
+// Floor is the position below which a topic has given up its records.
+type Floor struct {
+	Topic    uint64
+	Position record.Position
+}
+
+// FloorWithin is FloorsWithin for one topic.
+func (s *Store) FloorWithin(runs manifest.Runs, topic uint64, floor record.Position, bytes int64) (_ record.Position, kept int64) {
+	floors, kept := s.FloorsWithin(runs, []Floor{{topic, floor}}, bytes)
+	return floors[0].Position, kept
+}
+
+// FloorsWithin raises the floors of some topics until they keep at most that many stored bytes together, and returns how many
+// they keep. Chunks go in the order of their newest records, whichever topic has them. It counts as Measure does: whole
+// chunks, and nothing of what an unreadable index hides.
+func (s *Store) FloorsWithin(runs manifest.Runs, floors []Floor, bytes int64) (raised []Floor, kept int64) {
+	raised = slices.Clone(floors)
+	for i := range slices.Backward(runs) {
+		run := &runs[i]
+		for _, k := range s.sizeChunks(run, floors, true) {
+			kept += k.size
+		}
+		if kept <= bytes {
+			continue
+		}
+		// The limit falls within this run, so all older runs go. Only this run's chunks need to be told apart.
+		for j := range raised {
+			if s.FirstChunk(runs[:i].Between(raised[j].Position, math.MaxUint64), raised[j].Topic, raised[j].Position) != nil {
+				raised[j].Position = run.From
+			}
+		}
+		chunks := s.sizeChunks(run, floors, false)
+		slices.SortFunc(chunks, func(a, b sizedChunk) int { return cmp.Compare(a.end, b.end) })
+		for _, k := range chunks {
+			if kept <= bytes {
+				break
+			}
+			raised[k.floor].Position = k.end
+			kept -= k.size
+		}
+		break
+	}
+	return raised, kept
+}
+
+// sizedChunk is a chunk, or the total of neighbouring ones, with its share of the run's index.
+type sizedChunk struct {
+	floor int // the index of its topic's floor
+	end   record.Position
+	size  int64
+}
+
+// sizeChunks returns the chunks of a run that end above their topics' floors. With mayJoin, it reads less of the index.
+func (s *Store) sizeChunks(run *manifest.Run, floors []Floor, mayJoin bool) (chunks []sizedChunk) {
+	factor := withIndex(run)
+	for i, f := range floors {
+		if f.Position >= run.To {
+			continue
+		}
+		canJoin := func(k *Chunk) bool { return mayJoin && k.Position >= f.Position }
+		for k, err := range s.Chunks(run, f.Topic, f.Position, canJoin) {
+			if err == nil {
+				chunks = append(chunks, sizedChunk{floor: i, end: k.End, size: int64(float64(k.Stored) * factor)})
+			}
+		}
+	}
+	return chunks
+}
+
+// RecordBytes returns the size, before compression, of a topic's batches that overlap the positions [from, to).
+func (s *Store) RecordBytes(runs manifest.Runs, topic uint64, from, to record.Position) (bytes uint64, _ error) {
+	isWithin := func(k *Chunk) bool { return from <= k.Position && k.End <= to }
+	runs = runs.Between(from, to)
+	for i := range runs {
+		for k, err := range s.Chunks(&runs[i], topic, from, isWithin) {
+			if err != nil {
+				return 0, err
+			}
+			if isWithin(k) {
+				bytes += uint64(k.recordBytes())
+				continue
+			}
+			if k.Position >= to {
+				continue
+			}
+			batches, err := s.cachedChunk(&runs[i], k)
+			if err != nil {
+				return 0, err
+			}
+			for j := range batches {
+				if b := &batches[j]; from < b.PositionAfter() && b.Position < to {
+					bytes += uint64(len(b.Records))
+				}
+			}
+		}
+	}
+	return bytes, nil
+}
+
+// withIndex returns the factor by which a run's index increases the size of its packs.
+func withIndex(run *manifest.Run) float64 {
+	size := manifest.Runs{*run}.Size() - run.Keys.Size
+	return float64(size) / float64(max(size-run.Index.Size, 1))
+}

@@ -1,0 +1,52 @@
+package replica_test
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/internal/replica"
+	"github.com/logd-io/logd/internal/replica/leader/dispatch"
+	"github.com/logd-io/logd/internal/replica/state/entry"
+	"github.com/logd-io/logd/internal/wire/record"
+)
+
+// uniqueJob returns a write to the key "a" by the bare name "docs", which expects the key to be absent.
+func uniqueJob() record.Part {
+	return keyedPart("docs", "a", "v2", &record.KeyCondition{Expect: record.ExpectAbsent})
+}
+
+func TestAConditionNoticesAWriteInFlightInAnotherPartition(t *testing.T) {
+	t.Parallel()
+	other := (record.PartitionOfKey([]byte("a"), 3) + 1) % 3
+	for _, sharesEntry := range []bool{false, true} {
+		withKeyedJobs(t, record.TopicConfig{Partitions: 3}, func(t *testing.T, c keyedJobs) {
+			b := replica.Batch{Parts: []record.Part{uniqueJob()}, Count: 1, ReadsLocations: true, Timestamp: time.Now().UnixNano()}
+			got := c.behind(writeIn(record.RowName("docs", other), "a", "v1"), sharesEntry, b)[0]
+			conflict, ok := errors.AsType[*replica.KeyConflictError](got.Err)
+			require.True(t, ok, "%v", got.Err)
+			require.Equal(t, &replica.KeyConflictError{
+				Topic: "docs", TopicID: c.topic(record.RowName("docs", other)).ID, Key: []byte("a"), Exists: true, HasPartition: true, Partition: uint32(other),
+			}, conflict)
+		})
+	}
+}
+
+// A dead job has freed its key, so its dead letter must not replace the job that has taken the key since.
+func TestARedriveNoticesAUniqueJobInFlight(t *testing.T) {
+	t.Parallel()
+	for _, sharesEntry := range []bool{false, true} {
+		withKeyedJobs(t, record.TopicConfig{}, func(t *testing.T, c keyedJobs) {
+			change := dispatch.Change{Op: entry.Configure, QueueConfig: record.QueueConfig{Unique: true}, Fields: record.SetsUnique}
+			_, err := c.leader().r.Consumers().Change(t.Context(), dispatch.Caller{}, queueIn("docs"), change)
+			require.NoError(t, err)
+			c.put("docs", "a", "v1")
+			c.kill()
+			c.forgetDead()
+			requireLeftOut(t, "newer value", c.behind(uniqueJob(), sharesEntry, c.redriveOf(0))[0])
+			require.Equal(t, record.Offset(2), c.topic("docs").Next)
+		})
+	}
+}

@@ -1,8 +1,0 @@
-package dispatch
-
-import "github.com/logd-io/logd/pkg/replica/machine"
-
-// AssumeEvicted makes a queue act as if it had met a due job whose record is in the bucket.
-func (d *Dispatcher) AssumeEvicted(c *machine.Consumer) {
-	d.current.Load().peek(c, func(r *round) { r.hasEvicted = true })
-}
