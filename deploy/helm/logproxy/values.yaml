@@ -1,6 +1,6 @@
 # Set these below the key logproxy in your chart's values.
 
-image: logd:0.5.0
+image: logd:0.6.0
 
 # The cluster's name, and its nodes' headless Service.
 clusterName: k8s

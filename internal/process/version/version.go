@@ -1,7 +1,7 @@
 // Package version names a build of the programs. A tagged commit has its tag, such as v0.5.0. Any other build has
 // Number and its commit, such as v0.5.0+1a2b3c4d, so that two different builds in one cluster show different versions.
 //
-// Versions are for people and alerts. Nodes and proxies compare formats and features, and never versions.
+// Versions are for people and alerts. Nodes and proxies compare protocol numbers, and never versions.
 //
 // make gets the same names from version.sh, since it also needs them for packages and archives.
 package version
@@ -13,7 +13,7 @@ import (
 )
 
 // Number is the release that this source is, or leads to. version.sh reads this line.
-const Number = "v0.5.0"
+const Number = "v0.6.0"
 
 // commitDigits is fixed. The length that git chooses depends on the size of the clone, so builds would differ.
 const commitDigits = 8
