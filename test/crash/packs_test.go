@@ -61,7 +61,7 @@ func stride(usual int) int {
 	return usual
 }
 
-// A node is killed, or loses power, after the filesystem operations of a migration, flushes, fetches, a merge, rewrites, purges,
+// A node is killed, or loses power, after the filesystem operations of a switch of the format, flushes, fetches, a merge, rewrites, purges,
 // indexing and compaction. Some of the records are compressed in the log.
 func TestPacksSurviveEveryCrash(t *testing.T) {
 	forEachRole(t, func(t *testing.T, role int, mem *memfs.FS, stages []stage) {
@@ -164,7 +164,6 @@ func recordStages(t *testing.T, disks [2]*memfs.FS) (stages []stage) {
 	require.NoError(t, l.Bootstrap(ctx, cluster, pairIDs[:1]))
 	require.NoError(t, p.nodes[follower].Load().Bind(cluster))
 	<-time.After(3 * time.Second)
-	require.NoError(t, l.EnableTopics(ctx))
 	values := map[string][]string{}
 	submit := func(parts ...record.Part) error {
 		pending, err := l.Submit(replica.Batch{Timestamp: time.Now().UnixNano(), Count: uint32(len(parts)), Parts: parts})
@@ -212,8 +211,8 @@ func recordStages(t *testing.T, disks [2]*memfs.FS) (stages []stage) {
 	for range 80 {
 		produce(0)
 	}
-	add("format 2", l.AddNonvoter(ctx, pairIDs[follower]))
-	add("migrate", l.Upgrade(ctx))
+	add("join", l.AddNonvoter(ctx, pairIDs[follower]))
+	add("switch the format", l.Upgrade(ctx))
 	require.Greater(t, l.Topics().View().Runs[0].To, l.Stats().Next/2, "the first runs are merged")
 	values["trimmed"] = values["trimmed"][70:]
 	add("trim", l.TrimTopic(ctx, "trimmed", 0, 70))
@@ -270,7 +269,8 @@ func (p *pair) start(role int, fsys vfs.FS) {
 	var r *replica.Replica
 	r, p.err = replica.Open(replica.Config{
 		ID: pairIDs[role], FS: fsys, Dir: "data", SegmentBytes: 2048, ZeroAheadBytes: 512, Heartbeat: 500 * time.Millisecond, FlushAge: time.Second,
-		Reserve: 3 << 38, // so near a memfs's free space that the node computes checkpoints, and keeps no packed segment
+		FirstFormat: entry.Format5,
+		Reserve:     3 << 38, // so near a memfs's free space that the node computes checkpoints, and keeps no packed segment
 		Dial: func(context.Context, string) (net.Conn, error) {
 			peer := p.nodes[1-role].Load()
 			if peer == nil {
@@ -373,7 +373,6 @@ func (p *pair) unsettled(r *replica.Replica, mem *memfs.FS, allowed []string) st
 	switch {
 	case !slices.Contains(allowed, digest(values)):
 		return "records are lost or changed"
-	case r.Topics().Format() < replica.Format:
 	case v.Packed < r.Stats().Next || log.Segments+log.Going > 2 || k.Measure().Reclaimable() > v.Runs.Size()/2:
 		return fmt.Sprintf("packing has stopped at position %d, with %d segments", v.Packed, log.Segments)
 	case k.Status().Purged < v.Requested || v.Urgent > 0 && p.hasErasedText(mem):

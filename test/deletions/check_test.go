@@ -178,7 +178,6 @@ func (w *world) checkRecords(t *topic, s *seenTopic) {
 			w.countGone(t, r)
 			w.countIf("gone as a late tombstone", !r.changedAt.IsZero() && slices.Equal(r.allowed, []cause{tombstoneAge}))
 			r.goneAt = time.Now()
-			r.wentInFormat3 = !w.hasFormat4()
 		}
 	}
 	t.lowest = s.Lowest

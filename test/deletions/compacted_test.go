@@ -8,9 +8,9 @@ import (
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
-// This file has the rules of "Compacted topics" in docs/reference/kafka.md, which hold from format 5 on.
+// This file has the rules of "Compacted topics" in docs/reference/kafka.md.
 
-func (t *topic) isCompacted() bool { return *t.format >= 5 && t.config.Keys == record.KeysNewest }
+func (t *topic) isCompacted() bool { return t.config.Keys == record.KeysNewest }
 
 // deletesByNull follows: "a record with a key and a null value is a tombstone, whenever it was written. A dead letter is none."
 func (t *topic) deletesByNull(r *item) bool {
@@ -36,14 +36,6 @@ func (t *topic) makeTombstones() {
 				older.deletedBy = r
 			}
 		}
-	}
-}
-
-// adoptNulls follows the switch to format 5. The older formats have not noted which last records were erased.
-func (m *model) adoptNulls() {
-	for _, t := range m.topics {
-		t.erasedTo = t.next()
-		t.makeTombstones()
 	}
 }
 

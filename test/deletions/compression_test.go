@@ -37,22 +37,15 @@ func (w *world) compressedBytes() float64 {
 	return testutil.Sum(w.t, w.cluster.leader().metrics, "logd_replica_compression_input_bytes_total")
 }
 
-// withCompressionOf follows: "zstd is the topic's compression, and every other value switches that off", from format 5 on.
-func (m *model) withCompressionOf(edits, given pairs, c record.TopicConfig) record.TopicConfig {
+// withCompressionOf follows: "zstd is the topic's compression, and every other value switches that off".
+func withCompressionOf(edits, given pairs, c record.TopicConfig) record.TopicConfig {
 	if _, isEdited := edits[compressionType]; isEdited {
 		c.Compression = record.NoCompression
 	}
-	if given[compressionType] == "zstd" && m.format >= 5 {
+	if given[compressionType] == "zstd" {
 		c.Compression = record.Zstd
 	}
 	return c
-}
-
-// adoptCompression follows: "Format 4 only stores the value, and the switch applies it."
-func (m *model) adoptCompression() {
-	for _, t := range m.topics {
-		t.configure(m.withCompressionOf(nil, m.topics[t.base()].given, t.config))
-	}
 }
 
 // changingCompression lets erasures, compaction and retention meet compressed batches between plain ones.

@@ -32,11 +32,8 @@ func (w *world) setQueue(t *topic, name string, c change) {
 			q = w.addQueue(t, name)
 		}
 		next := withDefaults(changed(q.config, c))
-		if next.RateLimit > 0 || next.Cron != "" {
-			w.checkFormat4("a rate or a cron expression")
-			if t.config.Partitions > 0 {
-				w.violation("not refused", "queue %s/%s has %+v with %v", t.name, name, next, t.config)
-			}
+		if (next.RateLimit > 0 || next.Cron != "") && t.config.Partitions > 0 {
+			w.violation("not refused", "queue %s/%s has %+v with %v", t.name, name, next, t.config)
 		}
 		w.countChanges("queue", q.config, next)
 		q.configure(next)

@@ -21,12 +21,12 @@ type cutHistory struct {
 	hasUnchecked bool
 }
 
-// indexingTime is how long after a switch of the format, or after a topic gets keys, its index may be incomplete.
+// indexingTime is how long after a topic gets keys its index may be incomplete.
 const indexingTime = time.Minute
 
 func (w *world) noteCuts(t *topic) {
 	h := &t.cuts
-	if isChecking := w.format >= 5 && t.config.Keys != record.NoKeys; !isChecking && len(t.records) > 0 {
+	if t.config.Keys == record.NoKeys && len(t.records) > 0 {
 		h.uncheckedAt = time.Now()
 	}
 	mayBeUnchecked := !h.uncheckedAt.IsZero() && w.checkedAt.Sub(h.uncheckedAt) < indexingTime

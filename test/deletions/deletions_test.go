@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/assert"
 
+	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/wire/record"
 )
@@ -44,9 +45,9 @@ func TestModel(t *testing.T) {
 }
 
 // play tells all stories in a random order. Odd seeds tell them to their ends, and half of the seeds have a single voter.
-// Of three seeds, one has format 3 and one format 4 until the story formatSwitch.
+// Of three seeds, one has format 5 until the story formatSwitch.
 func play(t *testing.T, seed uint64, counts map[string]int) {
-	w := newWorld(t, seed, []int{1, 3, 3, 1}[seed%4], []int{3, newestFormat, 4}[seed%3], counts)
+	w := newWorld(t, seed, []int{1, 3, 3, 1}[seed%4], []int{entry.Format5, entry.NewestFormat, entry.NewestFormat}[seed%3], counts)
 	for _, i := range w.rand.Perm(len(stories)) {
 		w.rand = rand.New(rand.NewPCG(seed, uint64(i+1))) // so a difference in timing does not change the later stories
 		w.tell(stories[i], seed%2 == 0)

@@ -28,11 +28,7 @@ var kafkaRefusals = []error{
 	kerr.InvalidCommitOffsetSize, kerr.UnknownMemberID, kerr.GroupIDNotFound, kerr.NonEmptyGroup, kerr.GroupSubscribedToTopic,
 }
 
-// callKafka does nothing in format 3, where a proxy forwards no call.
 func (w *world) callKafka(name, details string, send func(context.Context, nodev1.KafkaClient) (*nodev1.KafkaError, error), effect func()) {
-	if !w.hasFormat4() {
-		return
-	}
 	w.call(name, details, func(ctx context.Context, cl *client.Client) error {
 		refusal, err := send(ctx, nodev1.NewKafkaClient(cl.Conn()))
 		if err != nil || refusal.GetCode() == 0 {
@@ -83,7 +79,7 @@ func (w *world) createTopics(name string, partitions int, p pairs) {
 			c.Partitions = uint32(partitions)
 		}
 		w.addTopic(name, id, c)
-		w.noteKafkaSettings(w.topics[name], w.withoutClusterSize(w.withCompressionOf(p, p, p.over(c)), p, p), p)
+		w.noteKafkaSettings(w.topics[name], w.withoutClusterSize(withCompressionOf(p, p, p.over(c)), p, p), p)
 	})
 }
 
@@ -96,9 +92,9 @@ func (w *world) alterConfigs(t *topic, edits pairs, replaces bool) {
 	alter := &nodev1.ChangeTopicsRequest_Configure{Edits: edits.edits(), Replace: replaces}
 	w.changeTopic("AlterConfigs", &nodev1.ChangeTopicsRequest{Topic: t.name, Change: &nodev1.ChangeTopicsRequest_Configure_{Configure: alter}}, func(uint64) {
 		next, given := t.altered(edits, replaces)
-		next = w.withCompressionOf(edits, given, next)
+		next = withCompressionOf(edits, given, next)
 		if t.given[compressionType] != given[compressionType] { // a replacement resets it without naming it
-			next = w.withCompressionOf(t.given, given, next)
+			next = withCompressionOf(t.given, given, next)
 		}
 		for name := range pairChoices {
 			if given[name] != t.given[name] && len(t.readable()) > 0 {
@@ -174,9 +170,6 @@ func (w *world) produceSomeNulls(t *topic) {
 // produceKafka follows "Null values": with keys = newest, "a record with a key and a null value is a tombstone. ... In any other
 // topic it deletes nothing". As in Kafka, a compacted topic refuses a null key, and accepts an empty one.
 func (w *world) produceKafka(t *topic, records ...*logv1.Record) {
-	if !w.hasFormat4() {
-		return
-	}
 	now := time.Now()
 	details := fmt.Sprintf("%s at %d: %v", t.name, t.next(), records)
 	for _, r := range records {

@@ -109,7 +109,7 @@ func groupCleanup(w *world, t *topic, _ func() bool) {
 	w.createTopics("offsets", 2, nil)
 	other := w.topics["offsets"]
 	if other == nil {
-		return // the cluster has format 3
+		return // topics.max has refused it
 	}
 	w.produce(t, 20, 0, keys...)
 	w.rewindCursor(t, "billing", 1)

@@ -18,8 +18,6 @@ type model struct {
 	leaders   []*voter  // the voters that may have led since the last check
 	calmSince time.Time // the last election, or the last check at which the voters' files were not in force
 
-	format int
-
 	groups      map[string]*group
 	electedAt   time.Time
 	longestStop time.Duration // of all voters at once
@@ -53,7 +51,6 @@ type topic struct {
 	forcedTo       uint64 // an erasure has asked for the compaction of the records below it
 	erasedTo       uint64 // the end when an erasure may last have named the last record
 	compactedFrom  uint64 // the end when null values may last have become tombstones
-	format         *int   // the cluster's
 	appendOnlyFrom uint64
 	start          reportedStart
 	cuts           cutHistory
@@ -89,7 +86,6 @@ type item struct {
 	onlyQueue     string  // other queues skip it
 	letter        *letter // nil unless it is one
 	isFromCluster bool    // it is a tick or a dead letter
-	wentInFormat3 bool
 
 	step int // orders the records of different partitions; 0 until the next check
 }
@@ -175,7 +171,7 @@ func (r *item) schedule(delay time.Duration) {
 }
 
 func (m *model) addTopic(name string, id uint64, c record.TopicConfig) {
-	m.topics[name] = &topic{name: name, id: id, config: c, format: &m.format, queues: map[string]*queue{}, cursors: map[string]*cursor{}}
+	m.topics[name] = &topic{name: name, id: id, config: c, queues: map[string]*queue{}, cursors: map[string]*cursor{}}
 }
 
 // append adds a record, and its job to each queue.

@@ -138,29 +138,10 @@ func (w *world) elect() {
 	w.check()
 }
 
-const newestFormat = 5
-
-func (m *model) hasFormat4() bool { return m.format >= 4 }
-
-// upgrade switches the cluster to the newest format.
+// upgrade switches the cluster to the newest format. That changes nothing in the model.
 func (w *world) upgrade() {
 	w.call("upgrade", "", func(ctx context.Context, cl *client.Client) error {
 		_, err := nodev1.NewNodeClient(cl.Conn()).Upgrade(ctx, &nodev1.UpgradeRequest{})
 		return err
-	}, func() {
-		isSwitch := w.format < newestFormat
-		w.format = newestFormat
-		if isSwitch {
-			w.adoptNulls()
-			w.adoptCompression()
-		}
-		w.calmSince = time.Now() // the leader has yet to index the pinned records
-	})
-}
-
-// checkFormat4 follows a successful call that format 3 must refuse.
-func (w *world) checkFormat4(feature string) {
-	if !w.hasFormat4() {
-		w.violation("not refused", "format 3 has accepted %s", feature)
-	}
+	}, func() {})
 }

@@ -47,10 +47,8 @@ var protections = []protection{
 	{"last record", func(w *world, t *topic) func() bool {
 		w.guardRecord(t, change{"Keys": record.KeysNewest, "TombstoneAge": 5 * time.Second}, 1)
 		w.deleteKey(t, ownKey)
-		if t.isCompacted() { // format 4 would remove the expired tombstone
-			w.pack(t)
-			w.sleep(12 * time.Second)
-		}
+		w.pack(t)
+		w.sleep(12 * time.Second)
 		return func() bool { return w.hasRecord(t, t.records[1]) || t.next() > 2 }
 	}},
 	{"deleted key", guardDeletedKey},

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/wire/record"
 )
@@ -40,7 +41,7 @@ func TestPairs(t *testing.T) {
 			t.Run(p.name+"/"+o.name, func(t *testing.T) {
 				t.Parallel()
 				testutil.Bubble(t, func(t *testing.T) {
-					w := newWorld(t, 0, 1, cmp.Or(o.format, newestFormat), map[string]int{})
+					w := newWorld(t, 0, 1, cmp.Or(o.format, entry.NewestFormat), map[string]int{})
 					if got, want := w.meet(o, p, isCompressed), decided[pair{o.name, p.name}]; got != want {
 						w.violation("wrong pair", "%s meets %s: the result is %q, but the manual says %q", o.name, p.name, got, want)
 					}

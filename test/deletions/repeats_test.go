@@ -98,9 +98,7 @@ func (m *model) settle(q *queue, j *job) {
 		return
 	}
 	j.letter.wasSettled = true
-	if m.hasFormat4() {
-		j.letter.settledIn = q
-	}
+	j.letter.settledIn = q
 }
 
 // reopen gives a job all its attempts again.
@@ -196,8 +194,8 @@ func (w *world) finishBatch(t *topic, name string, first, end uint64) {
 		if err != nil {
 			return err
 		}
-		if res.BatchTokens != w.hasFormat4() {
-			w.violation("wrong cursor", "batch_tokens is %t", res.BatchTokens)
+		if !res.BatchTokens {
+			w.violation("wrong cursor", "%s/%s does not offer the tokens of batches", t.name, name)
 		}
 		token, err := record.ParseToken("done", res.Done)
 		if err != nil {
@@ -206,12 +204,11 @@ func (w *world) finishBatch(t *topic, name string, first, end uint64) {
 		token.Offset = record.Offset(end)
 		token.Span = end - first
 		_, err = cl.ProduceDone(ctx, "", token.Token(), cl.Topic(t.shown).Part(output))
-		if w.hasFormat4() && apierr.ReasonOf(err) != want {
+		if apierr.ReasonOf(err) != want {
 			w.violation("wrong batch", "cursor %s/%s is at %d, and the append has got %v in place of %q", t.name, name, c.next, err, want)
 		}
 		return err
 	}, func() {
-		w.checkFormat4("the token of a batch")
 		c.next = end
 		t.append(&item{batch: t.next(), value: output.Value, appendedAt: time.Now()})
 	})

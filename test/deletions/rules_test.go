@@ -399,7 +399,7 @@ func (m *model) mustForget(t *topic, q *queue, j *job) deadlines {
 	if j.isDead() && time.Since(j.diedAt) >= q.deadAge() {
 		due[deadAge] = shortWhile
 	}
-	switch tombstone := m.tombstoneOfPin(j.record); {
+	switch tombstone := j.record.tombstoneOfPin(); {
 	case tombstone == nil:
 	case !tombstone.isReadable():
 		due[pinKeyDeleted] = shortWhile // "Retention deletes no tombstone before compaction has applied it to the jobs."
@@ -409,17 +409,12 @@ func (m *model) mustForget(t *topic, q *queue, j *job) deadlines {
 	return due
 }
 
-// tombstoneOfPin returns the tombstone that must end the jobs of a pinned record, or nil. After the switch to format 4, the
-// leader "applies the tombstones that still exist": see docs/ops/upgrade.md.
-func (m *model) tombstoneOfPin(r *item) *item {
-	if r.isReadable() || !m.hasFormat4() {
+// tombstoneOfPin returns the tombstone that must end the jobs of a pinned record, or nil.
+func (r *item) tombstoneOfPin() *item {
+	if r.isReadable() {
 		return nil
 	}
-	tombstone := r.deletedBy
-	for tombstone != nil && tombstone.wentInFormat3 {
-		tombstone = tombstone.deletedBy
-	}
-	return tombstone
+	return r.deletedBy
 }
 
 // history returns the offsets that reads by key give: the key's readable records after its last tombstone.

@@ -225,9 +225,6 @@ func busyNeighbour(w *world, t *topic, _ func() bool) {
 
 // fillPartitions exceeds the cluster's size with a new topic, whose partitions are each smaller than a tenth of it.
 func (w *world) fillPartitions(name string) {
-	if !w.hasFormat4() {
-		return
-	}
 	const partitions = 16
 	w.createTopic(name, change{"Partitions": partitions})
 	require.Contains(w.t, w.topics, name)
@@ -325,9 +322,7 @@ func auditTrail(w *world, t *topic, detour func() bool) {
 	w.reload(w.byRole(), change{"Retain.Age": time.Minute})
 	w.add(t, newJob(t, keys[0], 0, 0))
 	w.setTopic(t, change{"AppendOnly": true})
-	if !t.config.AppendOnly {
-		return // the cluster has format 3
-	}
+	require.True(w.t, t.config.AppendOnly)
 	w.add(t, newJob(t, keys[0], 0, 0), newJob(t, keys[1], 0, 0))
 	w.sleep(66 * time.Second)
 	for _, c := range []change{{"RetainAge": time.Minute}, {"RetainSize": 4 << 10}, {"Keys": record.KeysNewest}, {"AppendOnly": false, "RetainAge": 0}} {
@@ -423,20 +418,10 @@ func overlappingBatches(w *world, t *topic, _ func() bool) {
 	w.finishBatch(t, "one", 2, 5)
 }
 
-// formatSwitch ends an older format while a deleted key has a pinned job, and a cancelled job has a letter. Retries follow.
+// formatSwitch switches the format, if it is not the newest, while a deleted key has a pinned job, and a cancelled job has a letter. Retries follow.
 func formatSwitch(w *world, t *topic, detour func() bool) {
-	if w.format == newestFormat {
-		return
-	}
-	tryFormat4 := func(call func()) {
-		if !w.hasFormat4() {
-			call()
-		}
-	}
-	tryFormat4(func() { w.setTopic(t, change{"AppendOnly": true}) })
 	w.setTopic(t, change{"RetainAge": 10 * time.Second, "RetainSize": 1 << 20, "KeepUnfinished": true, "Keys": record.KeysHistory})
 	q := w.newQueue(t, nil, 3)
-	tryFormat4(func() { w.setQueue(t, q.name, pick(w, change{"RateLimit": 1}, change{"Cron": frequentCron})) })
 	w.work(t, q, giveUp, giveUp, giveUp)
 	w.cancelKey(t, q, keys[2])
 	w.add(t, newJob(t, keys[0], 0, 24*time.Hour), newJob(t, keys[1], 0, 24*time.Hour))
@@ -445,9 +430,6 @@ func formatSwitch(w *world, t *topic, detour func() bool) {
 	w.pack(pick(w, t, nil))
 	w.findKey(t, q, keys[1])
 	w.setTopic(t, change{"Compression": record.Zstd})
-	if w.hasFormat4() {
-		w.alterConfigs(t, pairs{compressionType: "zstd"}, false)
-	}
 	w.upgrade()
 	w.add(t)
 	if detour() {

@@ -292,7 +292,7 @@ func (w *world) pack(compacted *topic) {
 			}
 		}
 		compacted.dropJobs(pinKeyDeleted, func(j *job) bool {
-			tombstone := w.tombstoneOfPin(j.record)
+			tombstone := j.record.tombstoneOfPin()
 			return tombstone != nil && time.Since(tombstone.appendedAt) >= lag
 		})
 	})

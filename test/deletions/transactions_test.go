@@ -55,11 +55,8 @@ func (x *transaction) send(ctx context.Context, k nodev1.KafkaClient, call nodev
 	}
 }
 
-// begin writes records in a new transaction, and leaves it open. It does nothing before format 5.
+// begin writes records in a new transaction, and leaves it open.
 func (w *world) begin(t *topic, records ...*logv1.Record) {
-	if w.format < 5 {
-		return
-	}
 	x := &transaction{request: &nodev1.TransactRequest{
 		TransactionalId: []byte(t.name), ProducerId: -1, TimeoutMs: int32(time.Hour.Milliseconds()), Partitions: t.groupOffsets(0),
 	}}
@@ -173,12 +170,9 @@ func waitingTransactions(w *world, t *topic, detour func() bool) {
 	w.sleep(30 * time.Second)
 }
 
-// guardOpenRecord leaves a transaction open. Only format 5 has them, so nothing can be lost in a switch.
+// guardOpenRecord leaves a transaction open.
 func guardOpenRecord(w *world, t *topic) func() bool {
 	w.begin(t, withValue(ownKey))
-	if t.transaction == nil {
-		return func() bool { return w.counts["call AddPartitionsToTxn"] == 0 }
-	}
 	r := t.records[0]
 	return func() bool { return w.hasOpen(t, r) }
 }

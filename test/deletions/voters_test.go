@@ -129,14 +129,7 @@ func (m *model) mayDeclare(t *topic, c record.TopicConfig) bool {
 			return false
 		}
 	}
-	return !t.breaksProtection(c) && m.hasFormatFor(c)
-}
-
-func (m *model) hasFormatFor(c record.TopicConfig) bool {
-	if c.Compression != record.NoCompression {
-		return m.format >= 5
-	}
-	return m.hasFormat4() || !c.AppendOnly && c.Partitions == 0 && c.CompactionLag == 0
+	return !t.breaksProtection(c)
 }
 
 func (m *model) areFilesEqual() bool {
@@ -159,7 +152,7 @@ func (m *model) isSettled() bool {
 // canHave reports whether a topic may get those settings.
 func (m *model) canHave(t *topic, c record.TopicConfig) bool {
 	switch {
-	case t.breaksProtection(c), !m.hasFormatFor(c), c.Partitions != t.config.Partitions && !m.canGrow(t, c):
+	case t.breaksProtection(c), c.Partitions != t.config.Partitions && !m.canGrow(t, c):
 		return false
 	case c.KeepUnfinished && c.RetainSize == 0:
 		return false

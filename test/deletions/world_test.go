@@ -43,7 +43,6 @@ type world struct {
 func newWorld(t *testing.T, seed uint64, voters, format int, counts map[string]int) *world {
 	w := &world{model: model{topics: map[string]*topic{}, groups: map[string]*group{}}, t: t, seed: seed, rand: rand.New(rand.NewPCG(seed, 0)), counts: counts}
 	t.Cleanup(w.report)
-	w.format = format
 	w.cluster = startCluster(t, voters, format)
 	for _, n := range w.cluster.nodes {
 		w.voters = append(w.voters, n.voter)
