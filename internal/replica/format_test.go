@@ -12,6 +12,7 @@ import (
 	"github.com/logd-io/logd/internal/replica"
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/wire/protocol"
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
@@ -33,6 +34,12 @@ func beforeTheSwitch(conf func(*replica.Config)) func(*replica.Config) {
 		inFormat1(cfg)
 		conf(cfg)
 	}
+}
+
+// A member reports one number for both.
+func TestTheNewestFormatIsTheProtocolNumber(t *testing.T) {
+	t.Parallel()
+	require.Equal(t, protocol.Current, entry.NewestFormat)
 }
 
 // I29.

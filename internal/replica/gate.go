@@ -27,7 +27,7 @@ func (e *engine) lacks(x entry.Extension) bool { return x != "" && e.topics.Form
 
 // gateEntry waits for the migration, and returns an *UpgradeError if the cluster's format has no such entry.
 func (e *engine) gateEntry(ctx context.Context, data []byte) error {
-	if err := e.awaitMigration(ctx); err != nil || e.topics.Format() >= Format {
+	if err := e.awaitMigration(ctx); err != nil || e.topics.Format() >= entry.Format5 {
 		return err
 	}
 	feature, topic, err := gatedFeature(data)
@@ -59,7 +59,7 @@ func gatedFeature(data []byte) (feature entry.Extension, topic string, err error
 
 // gateBatch is gateEntry for a batch. It does not wait, and refuses single groups, since the others may be from other clients.
 func (e *engine) gateBatch(b *Batch) error {
-	if e.topics.Format() >= Format {
+	if e.topics.Format() >= entry.Format5 {
 		return nil
 	}
 	if !e.isMigrated() {

@@ -44,7 +44,7 @@ func TestFormat4KeepsItsFeaturesAndSwitchesOnlyOnRequest(t *testing.T) {
 		require.Equal(t, entry.FormatExtended, r.Topics().Format())
 
 		require.NoError(t, r.Upgrade(ctx))
-		require.Equal(t, entry.Format5, r.Topics().Format())
+		require.Equal(t, replica.Format, r.Topics().Format())
 		s.requireRange("_out", 0, 1)
 	})
 }

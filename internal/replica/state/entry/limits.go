@@ -23,8 +23,9 @@ const (
 	FormatTables   = 3 // state in tables, with limits that are counts
 	FormatExtended = 4 // the layouts of format 3, with the fields of extension.go and further rules
 	Format5        = 5 // the same layouts again, with more such fields and rules
+	Format6        = 6 // as format 5 so far
 
-	NewestFormat = Format5
+	NewestFormat = Format6
 )
 
 // Limits bound the replicated state.

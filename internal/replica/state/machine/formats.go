@@ -30,7 +30,7 @@ func (m *Machine) checkBatchFormat(b *entry.Batch) error {
 		return errNoTables
 	case m.topics == nil && !b.Legacy:
 		return errNoTopics
-	case m.Format() < entry.NewestFormat:
+	case m.Format() < entry.Format5:
 		return m.checkExtension(b.Extension())
 	}
 	return nil
@@ -43,7 +43,7 @@ func (m *Machine) checkControlFormat(c *entry.Control) error {
 		return errNoTopics
 	case m.Format() < entry.FormatTables && c.NeedsTables():
 		return errNoTables
-	case m.Format() < entry.NewestFormat:
+	case m.Format() < entry.Format5:
 		return m.checkExtension(c.Extension())
 	}
 	return nil
