@@ -188,7 +188,7 @@ func withDamage(t *testing.T, nodes int, adjust func(*replica.Config), test func
 func (n *node) readFirst(topic string) error {
 	t, err := n.r.Topics().Find(topic)
 	if err == nil {
-		_, err = n.r.Topics().Read(t, 0, 1, func(n int) []byte { return make([]byte, n) })
+		_, err = n.r.Topics().Records.Read(t, 0, 1, func(n int) []byte { return make([]byte, n) })
 	}
 	return err
 }

@@ -216,7 +216,7 @@ func TestBucketErasureWaitsForABackupOnAnyNode(t *testing.T) {
 	t.Parallel()
 	withHistory(t, 3, nil, func(t *testing.T, b *bucketCluster) {
 		secret := b.written["a"][0]
-		hold := b.followers()[0].r.Topics().HoldForBackup("the nightly backup")
+		hold := b.followers()[0].r.Topics().Holds.HoldForBackup("the nightly backup")
 		purge := b.erase(0)
 		time.Sleep(2 * time.Minute)
 		require.True(t, hasInBucket(t, b.store, secret), "the backup may need the other records of an evicted pack")

@@ -87,7 +87,7 @@ func (c skewedCluster) writeAging() {
 func (c skewedCluster) aging() aging {
 	return aging{
 		byTopic: c.kept("orders"), byCluster: c.kept("clicks"), finishedJobs: c.kept("mail"), letters: c.kept("mail.dead"),
-		deadJobs:   int(c.leader().r.Topics().QueuesOf("mail")[0].Jobs.Summary().Counts[jobs.Dead]),
+		deadJobs:   int(c.leader().r.Topics().Consumers.QueuesOf("mail")[0].Jobs.Summary().Counts[jobs.Dead]),
 		keyRecords: len(c.leader().storedOffsets("users")),
 	}
 }

@@ -50,7 +50,7 @@ func (r *Replica) DeleteGroup(ctx context.Context, d entry.GroupDeletion) (machi
 // guardDeletion gives a deletion the form of an expiry. In format 4, only that form makes the state machine check again who
 // has moved each cursor last.
 func (e *engine) guardDeletion(ctx context.Context, d *entry.GroupDeletion) (machine.Verdict, error) {
-	g, _, err := e.topics.Group(d.Name)
+	g, _, err := e.topics.Consumers.Group(d.Name)
 	switch {
 	case err != nil:
 		return 0, err
@@ -71,7 +71,7 @@ func (e *engine) guardDeletion(ctx context.Context, d *entry.GroupDeletion) (mac
 	if err != nil || v != machine.Accepted {
 		return v, err
 	}
-	g, _, err = e.topics.Group(d.Name)
+	g, _, err = e.topics.Consumers.Group(d.Name)
 	d.Version = g.Version
 	return machine.Accepted, err
 }

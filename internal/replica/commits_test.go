@@ -32,11 +32,11 @@ func TestGroupsCommitWhileDisksAreLow(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, []machine.Verdict{machine.Accepted}, verdicts)
 		for _, n := range d.up() {
-			d.eventually(func() bool { return len(n.r.Topics().CursorsNamed("g")) == 1 }, "%s has the cursor", n.id)
+			d.eventually(func() bool { return len(n.r.Topics().Consumers.CursorsNamed("g")) == 1 }, "%s has the cursor", n.id)
 		}
 		_, err = d.leader().r.DeleteGroup(t.Context(), entry.GroupDeletion{Name: "g", Topics: []string{record.DefaultTopic}, WithGroup: true})
 		require.NoError(t, err)
-		require.Empty(t, d.leader().r.Topics().CursorsNamed("g"))
+		require.Empty(t, d.leader().r.Topics().Consumers.CursorsNamed("g"))
 	})
 }
 
@@ -56,7 +56,7 @@ func TestDeletingARestoredGroupSparesANativeCursor(t *testing.T) {
 		for name, left := range map[string]int{"kafkas": 0, "overtaken": 1} {
 			_, err := r.DeleteGroup(t.Context(), entry.GroupDeletion{Name: name, Topics: []string{record.DefaultTopic}, WithGroup: true})
 			require.NoError(t, err)
-			require.Len(t, r.Topics().CursorsNamed(name), left)
+			require.Len(t, r.Topics().Consumers.CursorsNamed(name), left)
 		}
 	})
 }

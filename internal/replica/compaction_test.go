@@ -69,7 +69,7 @@ func TestCompactedSizeCountsOnlyCurrentRecords(t *testing.T) {
 		}
 		time.Sleep(12 * time.Second)
 		require.Equal(t, 30, c.liveKeys("k", 30), "busy keys push out no other")
-		extent, err := c.leader().r.Topics().Extent(c.topic("k"))
+		extent, err := c.leader().r.Topics().Space.Extent(c.topic("k"))
 		require.NoError(t, err)
 		require.EqualValues(t, 30<<10, extent.Bytes)
 		require.InEpsilon(t, c.leader().r.Topics().View().Runs.Size(), extent.Stored, 0.02)

@@ -146,12 +146,12 @@ func (w *twins) describe(n *node, name string) (lines []string) {
 	topics := n.r.Topics()
 	t, err := topics.Find(name)
 	require.NoError(w.t, err)
-	size, err := topics.BytesFrom(t, 0)
+	size, err := topics.Space.BytesFrom(t, 0)
 	require.NoError(w.t, err)
 	lines = append(lines, fmt.Sprint(t.Next, t.Bytes, size, t.LastDue, t.Keys.TombstoneEnd, t.Keys.NullValueEnd, t.LargestPart))
 	for at := record.Offset(0); at < t.Next; {
 		limit := w.random.IntN(200_000)
-		batches, err := topics.ReadFrom(t, at, limit, func(n int) []byte { return make([]byte, n) })
+		batches, err := topics.Records.ReadFrom(t, at, limit, func(n int) []byte { return make([]byte, n) })
 		require.NoError(w.t, err)
 		for _, b := range batches {
 			at = b.Next()
@@ -293,11 +293,11 @@ func TestACompressedOutputFinishesItsInput(t *testing.T) {
 		require.EqualValues(t, len(output.Records), a.Decoded)
 
 		// Backups and mirrors learn from the scanner which input a batch has finished.
-		b, err := r.Topics().Scan(nil, from, func(uint64) bool { return true }).Peek(from + 1)
+		b, err := r.Topics().Records.Scan(nil, from, func(uint64) bool { return true }).Peek(from + 1)
 		require.NoError(t, err)
 		require.Equal(t, output.Records, b.Records)
 		require.NotEmpty(t, b.Done)
-		require.EqualValues(t, 1, r.Topics().Consumers()[0].FirstOpen())
+		require.EqualValues(t, 1, r.Topics().Consumers.List()[0].FirstOpen())
 	})
 }
 

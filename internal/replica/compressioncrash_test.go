@@ -91,7 +91,7 @@ func losePowerAmongCompressedParts(t *testing.T, n int64, writes int) (acknowled
 		require.NoError(t, err)
 		require.GreaterOrEqual(t, int(events.Next), acknowledged, "after change %d on %s", n, member.id)
 		for offset := range int(events.Next) {
-			batches, err := topics.Read(events, record.Offset(offset), 1, func(n int) []byte { return make([]byte, n) })
+			batches, err := topics.Records.Read(events, record.Offset(offset), 1, func(n int) []byte { return make([]byte, n) })
 			require.NoError(t, err)
 			require.True(t, string(batches[0].Records) == string(testutil.Batch(recordAt(offset))), "offset %d after change %d on %s", offset, n, member.id)
 			stored, err := member.r.Log().BatchAt(uint64(offset)) // the log has no other topic

@@ -15,7 +15,7 @@ import (
 // requireOnlyAnnRevived checks the doubts about partition 0, which has the values of ann and bob.
 func (c keyedJobs) requireOnlyAnnRevived() {
 	c.t.Helper()
-	doubtful, err := c.leader().r.Topics().DoubtfulBefore(c.topic("docs"))
+	doubtful, err := c.leader().r.Topics().Keys.DoubtfulBefore(c.topic("docs"))
 	require.NoError(c.t, err)
 	require.EqualValues(c.t, 1, doubtful)
 	require.EqualValues(c.t, 1, c.topic("docs").Keys.Partition.RevivedBefore)

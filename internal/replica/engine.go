@@ -155,7 +155,7 @@ func (e *engine) startLoops() {
 	e.wg.Go(e.catchUp)
 	e.wg.Go(e.runVotes)
 	e.wg.Go(e.explainMigration)
-	e.wg.Go(func() { e.topics.IndexKeys(e.stop) })
+	e.wg.Go(func() { e.topics.Keys.IndexKeys(e.stop) })
 	e.wg.Go(func() { e.maintainer.Run(ctx) })
 	e.wg.Go(func() { e.packer.Run(ctx) })
 	e.wg.Go(func() { e.groups.Run(ctx, coordinatorNode{e}) })

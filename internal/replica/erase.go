@@ -80,7 +80,7 @@ func (r *Replica) resolveErase(ctx context.Context, topic string, erase *manifes
 		if x.From >= x.To {
 			return &record.InvalidError{Field: "ranges", Why: fmt.Sprintf("[%d, %d) is empty; next is the offset after the last one", x.From, x.To)}
 		} else if x.To > t.Next {
-			return r.topics.OutOfRange(t, x.To-1)
+			return r.topics.Records.OutOfRange(t, x.To-1)
 		}
 	}
 	return nil

@@ -81,7 +81,7 @@ func TestPurgesFinishWhileErasuresAndFailoversContinue(t *testing.T) {
 				l.losePower(uint64(i))
 				l.start()
 			}
-			defer c.leader().r.Topics().Hold().Release() // as a task that never ends
+			defer c.leader().r.Topics().Holds.Hold().Release() // as a task that never ends
 			time.Sleep(300 * time.Millisecond)
 			for done <= i && c.confirmsPurge(purges[done], fmt.Sprintf("<a %d>", 2*done)) {
 				done++

@@ -19,7 +19,7 @@ import (
 
 // scanHeldValues returns all records below a position, as a backup reads them.
 func (n *node) scanHeldValues(hold *catalog.Hold, end record.Position) (values []string) {
-	for s := n.r.Topics().Scan(hold, 0, func(uint64) bool { return true }); ; s.Advance() {
+	for s := n.r.Topics().Records.Scan(hold, 0, func(uint64) bool { return true }); ; s.Advance() {
 		b, err := s.Peek(end)
 		require.NoError(n.c.t, err)
 		if b == nil {
@@ -39,7 +39,7 @@ func TestErasuresWaitForABackupAndGiveItPlaceholders(t *testing.T) {
 				w.write(c, 10, "a")
 				time.Sleep(pause)
 				n := c.followers()[0]
-				hold := n.r.Topics().HoldForBackup("the nightly backup")
+				hold := n.r.Topics().Holds.HoldForBackup("the nightly backup")
 				require.Equal(t, place == "packs", hold.Packed > 0)
 				require.NoError(t, c.leader().r.TrimTopic(t.Context(), "a", 0, 5))
 
@@ -54,7 +54,7 @@ func TestErasuresWaitForABackupAndGiveItPlaceholders(t *testing.T) {
 					require.Equal(t, map[string]string{n.id: "waits up to two hours for the nightly backup"}, pending)
 				}
 
-				later := n.r.Topics().HoldForBackup("a later backup")
+				later := n.r.Topics().Holds.HoldForBackup("a later backup")
 				defer later.Release()
 				hold.Release()
 				c.eventually(func() bool { return c.confirmsPurge(purge, "<a 4>", "<a 7>", "<a 20>") }, "purged")
@@ -70,13 +70,13 @@ func TestABackupDelaysAnErasureByTwoHoursAtMost(t *testing.T) {
 		c, w := bootPacked(t, 1, nil), written{}
 		topics := c.leader().r.Topics()
 		w.write(c, 10, "a")
-		ofLog := topics.HoldForBackup("a backup of the log")
+		ofLog := topics.Holds.HoldForBackup("a backup of the log")
 		time.Sleep(10 * time.Second)
-		ofPacks := topics.HoldForBackup("a backup of packs")
+		ofPacks := topics.Holds.HoldForBackup("a backup of packs")
 		time.Sleep(5 * time.Minute) // the time before the erasure does not count
 		purge := w.eraseOne(c, "a", 7)
 		time.Sleep(time.Minute)
-		later := topics.HoldForBackup("a later backup")
+		later := topics.Holds.HoldForBackup("a later backup")
 		defer later.Release()
 		w.write(c, 1, "a")
 
@@ -86,7 +86,7 @@ func TestABackupDelaysAnErasureByTwoHoursAtMost(t *testing.T) {
 		time.Sleep(3 * time.Minute)
 		require.True(t, c.confirmsPurge(purge, "<a 7>"))
 		require.False(t, later.HasEnded(), "it has no file that the erasure removes")
-		require.Empty(t, topics.AwaitedBackup())
+		require.Empty(t, topics.Holds.AwaitedBackup())
 	})
 }
 
@@ -95,7 +95,7 @@ func TestALowDiskEndsABackupThatDelaysAnErasure(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		f, w := bootFull(t, 1, replica.Format), written{}
 		w.write(f.cluster, 10, "a")
-		hold := f.leader().r.Topics().HoldForBackup("a backup")
+		hold := f.leader().r.Topics().Holds.HoldForBackup("a backup")
 		purge := w.eraseOne(f.cluster, "a", 7)
 		time.Sleep(30 * time.Second)
 		require.False(t, f.confirmsPurge(purge))

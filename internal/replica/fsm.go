@@ -143,9 +143,9 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 		}
 	}
 	f.topics.Wake()
-	f.topics.ShowGroups(f.m, f.result.TouchedGroups)
+	f.topics.Consumers.ShowGroups(f.m, f.result.TouchedGroups)
 	clear(f.result.TouchedGroups)
-	f.topics.ShowConsumers(f.m, f.result.Touched)
+	f.topics.Consumers.Show(f.m, f.result.Touched)
 	clear(f.result.Touched)
 	d.format = f.m.Format() != format
 	d.packs = f.m.Manifest().Head != head

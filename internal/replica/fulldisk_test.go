@@ -242,7 +242,7 @@ func TestAFullFollowerRemovesPacksBeforeItReachesTheSwap(t *testing.T) {
 			require.Nil(t, f.put(16<<10, "big"))
 		}
 		time.Sleep(70 * time.Second)
-		defer l.r.Topics().Hold().Release()
+		defer l.r.Topics().Holds.Hold().Release()
 		for range 200 {
 			f.setFree(full, 0)
 			require.Nil(t, f.put(1<<10, "keep"))

@@ -393,7 +393,7 @@ func readRetained(t testing.TB, r *replica.Replica, from uint64, batches int) (f
 	topics := r.Topics()
 	first = max(from, uint64(topics.View().Lowest))
 	end := r.Log().Visible()
-	scanner := topics.Scan(nil, record.Position(first), func(uint64) bool { return true })
+	scanner := topics.Records.Scan(nil, record.Position(first), func(uint64) bool { return true })
 	for at := first; at < end && batches > 0; batches-- {
 		b, err := scanner.Peek(record.Position(end))
 		if err != nil {

@@ -83,9 +83,9 @@ func (s *sparseTopic) change(name record.Consumer, c dispatch.Change) {
 }
 
 func (s *sparseTopic) stateOf(name record.Consumer) (*machine.Consumer, catalog.Lag) {
-	view, err := s.leader().r.Topics().Consumer(name)
+	view, err := s.leader().r.Topics().Consumers.Find(name)
 	require.NoError(s.t, err)
-	lag, err := s.leader().r.Topics().Lag(view.Consumer, time.Now())
+	lag, err := s.leader().r.Topics().Consumers.Lag(view.Consumer, time.Now())
 	require.NoError(s.t, err)
 	return view.Consumer, lag
 }
@@ -212,7 +212,7 @@ func TestATrimInsideAHole(t *testing.T) {
 			s.leader().packAll()
 			topics := s.leader().r.Topics()
 			for at := range record.Offset(10) {
-				_, end, err := topics.Probe(s.now(), at)
+				_, end, err := topics.Records.Probe(s.now(), at)
 				if at < before {
 					require.Equal(t, &commitlog.OutOfRangeError{Offset: uint64(at), Lowest: uint64(before), Next: 10}, err)
 					continue
@@ -238,7 +238,7 @@ func TestAMissingPackIsNoHole(t *testing.T) {
 			require.NoError(t, n.fs.Remove(n.r.Topics().Packs.Path(lost(n.r.Topics().View().Runs[0]))))
 			s.restartLeader()
 			for at := range record.Offset(3) {
-				_, end, err := n.r.Topics().Probe(s.now(), at)
+				_, end, err := n.r.Topics().Records.Probe(s.now(), at)
 				require.Error(t, err)
 				require.NotErrorAs(t, err, new(*commitlog.OutOfRangeError))
 				require.Zero(t, end)

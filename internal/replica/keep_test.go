@@ -93,8 +93,8 @@ func (c keepCluster) requireJobs(lost uint64, want ...record.Offset) {
 	}
 	require.Equal(c.t, want, got)
 	topics := c.leader().r.Topics()
-	q := topics.QueuesOf("mail")[0]
-	lag, err := topics.Lag(q, time.Now())
+	q := topics.Consumers.QueuesOf("mail")[0]
+	lag, err := topics.Consumers.Lag(q, time.Now())
 	require.NoError(c.t, err)
 	require.EqualValues(c.t, len(want), lag.Records)
 	require.Equal(c.t, lost, q.Skipped+lag.Gone)
@@ -122,9 +122,9 @@ func TestAJobDueNextYearKeepsOneRecord(t *testing.T) {
 			require.False(t, n.hasOnDisk("<job 19>") || n.hasOnDisk("<job 21>") || n.hasOnDisk("<job 60>"), n.id)
 			topic, err := n.r.Topics().Find("mail")
 			require.NoError(t, err)
-			_, err = n.r.Topics().Read(topic, 20, 0, nil)
+			_, err = n.r.Topics().Records.Read(topic, 20, 0, nil)
 			require.Equal(t, &commitlog.OutOfRangeError{Offset: 20, Lowest: 121, Next: 121}, err)
-			batches, err := n.r.Topics().Read(topic.WithPins(), 20, 0, nil)
+			batches, err := n.r.Topics().Records.Read(topic.WithPins(), 20, 0, nil)
 			require.NoError(t, err)
 			require.Contains(t, string(batches[0].Records), "<job 20>")
 		}
@@ -153,7 +153,9 @@ func TestOnlyUnfinishedJobsFillATopic(t *testing.T) {
 	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		c := bootKeeping(t, 1, 0, 100_000)
-		dead := func() uint64 { return c.leader().r.Topics().QueuesOf("mail")[0].Jobs.Summary().Counts[jobs.Dead] }
+		dead := func() uint64 {
+			return c.leader().r.Topics().Consumers.QueuesOf("mail")[0].Jobs.Summary().Counts[jobs.Dead]
+		}
 		c.add(4, 10_000, 0)
 		c.work(4, dispatch.GiveUp)
 		for range 20 { // small waiting jobs share their chunks with large finished ones
@@ -163,7 +165,7 @@ func TestOnlyUnfinishedJobsFillATopic(t *testing.T) {
 			c.pass(1)
 		}
 		c.pass(10)
-		extent, err := c.leader().r.Topics().Extent(c.topic())
+		extent, err := c.leader().r.Topics().Space.Extent(c.topic())
 		require.NoError(t, err)
 		require.InDelta(t, 40_000, extent.Bytes, 20_000)
 		require.EqualValues(t, 4, dead())

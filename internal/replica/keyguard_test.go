@@ -58,7 +58,7 @@ func (c keyedJobs) lease(topic string) record.Mark {
 }
 
 func (c keyedJobs) stateOf(topic string, offset record.Offset) jobs.State {
-	return c.leader().r.Topics().QueuesOf(topic)[0].Jobs.Get(offset).State
+	return c.leader().r.Topics().Consumers.QueuesOf(topic)[0].Jobs.Get(offset).State
 }
 
 func groupWith(done record.Mark, parts ...record.Part) replica.Batch {
@@ -242,7 +242,7 @@ func (c keyedJobs) kill() {
 
 func (c keyedJobs) forgetDead() {
 	r := c.leader().r
-	_, err := r.Consumers().ForgetDead(c.t.Context(), r.Topics().QueuesOf("docs")[0], 100)
+	_, err := r.Consumers().ForgetDead(c.t.Context(), r.Topics().Consumers.QueuesOf("docs")[0], 100)
 	require.NoError(c.t, err)
 }
 

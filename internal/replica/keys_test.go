@@ -50,7 +50,7 @@ func (c *cluster) appendGroup(parts ...record.Part) (record.Offset, error) {
 func (n *node) history(topic, key string) (offsets []record.Offset, _ error) {
 	t, err := n.r.Topics().Find(topic)
 	for q, page := (catalog.KeyQuery{Key: []byte(key), MaxRecords: 3, MaxBytes: 1 << 20}), (catalog.KeyPage{More: true}); err == nil && page.More; {
-		page, err = n.r.Topics().ReadKey(t.ID, q)
+		page, err = n.r.Topics().Keys.ReadKey(t.ID, q)
 		for _, b := range page.Records {
 			offsets, q.From = append(offsets, b.First), b.Next()
 		}
@@ -63,7 +63,7 @@ func (n *node) storedOffsets(topic string) (offsets []record.Offset) {
 	t, err := n.r.Topics().Find(topic)
 	require.NoError(n.c.t, err)
 	for at := record.Offset(0); at < t.Next; {
-		batches, err := n.r.Topics().Read(t, at, 2000, func(n int) []byte { return make([]byte, n) })
+		batches, err := n.r.Topics().Records.Read(t, at, 2000, func(n int) []byte { return make([]byte, n) })
 		require.NoError(n.c.t, err)
 		for _, b := range batches {
 			for require.True(n.c.t, b.Has(at)); at < b.Next(); at++ {
@@ -144,7 +144,7 @@ func TestKeysFollowAModelThroughCompactionAndRestarts(t *testing.T) {
 				topic, _ := n.r.Topics().Find("k")
 				require.Equal(t, topic.Keys.TombstoneEnd, topic.Keys.Horizon)
 				require.Zero(t, topic.Keys.Aging)
-				rows, _ := n.r.Topics().UnpackedKeys()
+				rows, _ := n.r.Topics().Keys.UnpackedKeys()
 				require.Zero(t, rows)
 			}
 		})

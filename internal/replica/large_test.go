@@ -56,7 +56,7 @@ func TestPacksWithTheLargestRecordsAreCompactedAndRepaired(t *testing.T) {
 		for _, n := range c.up() {
 			require.True(t, slices.Equal(intact, n.packContents(largest)), n.id)
 			require.Equal(t, []record.Offset{1, 2, 3}, n.storedOffsets("users"), n.id)
-			batches, err := n.r.Topics().Read(c.topic("users"), 1, 0, func(n int) []byte { return make([]byte, n) })
+			batches, err := n.r.Topics().Records.Read(c.topic("users"), 1, 0, func(n int) []byte { return make([]byte, n) })
 			require.NoError(t, err)
 			require.True(t, slices.Equal(kept.Records, batches[0].Records), n.id)
 		}

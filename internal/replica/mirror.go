@@ -64,7 +64,7 @@ func (r *Replica) floorOfCopy(name string) (entry.Boundary, error) {
 	if err != nil {
 		return entry.Boundary{}, err
 	}
-	lowest, err := r.topics.Lowest(t)
+	lowest, err := r.topics.Records.Lowest(t)
 	return entry.Boundary{Position: t.Floor, Offset: lowest}, err
 }
 

@@ -64,7 +64,7 @@ func (c compactedCluster) requireShown(want string) {
 		require.NoError(c.t, err)
 		shown := []byte(strings.Repeat(".", int(t.Next)))
 		for at := record.Offset(0); at < t.Next; {
-			batches, err := topics.ReadFrom(t, at, 0, func(n int) []byte { return make([]byte, n) })
+			batches, err := topics.Records.ReadFrom(t, at, 0, func(n int) []byte { return make([]byte, n) })
 			require.NoError(c.t, err)
 			noteKinds(shown, batches[0])
 			at = batches[0].Next()
@@ -78,7 +78,7 @@ func (c compactedCluster) scanned(n *node, hold *catalog.Hold) string {
 	t, err := n.r.Topics().Find("users")
 	require.NoError(c.t, err)
 	shown := []byte(strings.Repeat(".", int(t.Next)))
-	scanner := n.r.Topics().Scan(hold, 0, func(id uint64) bool { return id == t.ID })
+	scanner := n.r.Topics().Records.Scan(hold, 0, func(id uint64) bool { return id == t.ID })
 	for {
 		b, err := scanner.Peek(t.PositionAfter)
 		require.NoError(c.t, err)
@@ -126,7 +126,7 @@ func TestEarlierNullValuesBecomeTombstones(t *testing.T) {
 				if mode == record.KeysHistory {
 					histories{"ann": {0, 1}, "bob": {2, 5}}.requireOn(c.cluster, "users")
 				}
-				backup := c.leader().r.Topics().HoldForBackup("a backup")
+				backup := c.leader().r.Topics().Holds.HoldForBackup("a backup")
 
 				c.setKeys(record.KeysNewest)
 				require.Equal(t, "vvvvvvv", c.scanned(c.leader(), backup), "the backup has the earlier settings")
@@ -153,11 +153,11 @@ func TestLookupsNeedNoNewKeyFiles(t *testing.T) {
 		c.compactNow("")
 		topics := c.leader().r.Topics()
 		lookup := catalog.Lookup{Hash: record.HashKey([]byte("ann"))}
-		require.NoError(t, topics.Refresh(&lookup, "users"))
+		require.NoError(t, topics.Keys.Refresh(&lookup, "users"))
 		require.True(t, lookup.Exists)
 
 		c.setKeys(record.KeysNewest)
-		require.NoError(t, topics.Refresh(&lookup, "users"))
+		require.NoError(t, topics.Keys.Refresh(&lookup, "users"))
 		require.False(t, lookup.Exists)
 		offsets, err := c.leader().history("users", "bob")
 		require.NoError(t, err)

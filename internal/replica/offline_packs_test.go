@@ -229,7 +229,7 @@ func (p packedNode) requireUsable(t *testing.T, lowest map[string]record.Offset)
 		p.w.requireOn(c, topic, lowest[topic])
 		left += len(p.w[topic][lowest[topic]:])
 	}
-	for s := n.r.Topics().Scan(nil, 0, func(uint64) bool { return true }); left > 0; s.Advance() {
+	for s := n.r.Topics().Records.Scan(nil, 0, func(uint64) bool { return true }); left > 0; s.Advance() {
 		b, err := s.Peek(n.r.Topics().NextPosition())
 		require.NoError(t, err)
 		require.NotNil(t, b, "each record has a position of its own")

@@ -161,11 +161,11 @@ func (s stoppedTopics) requireServed(t *testing.T, fs *memfs.FS, id string) {
 		require.Equal(t, want, export.Topic{Name: l.Name, First: l.Lowest, Next: l.Next, Config: l.Config, ID: l.ID})
 		topic, err := n.r.Topics().Find(want.Name)
 		require.NoError(t, err)
-		lowest, err := n.r.Topics().Lowest(topic)
+		lowest, err := n.r.Topics().Records.Lowest(topic)
 		require.NoError(t, err)
 		require.Equal(t, want, export.Topic{Name: topic.Name, First: lowest, Next: topic.Next, Config: topic.Config, ID: topic.ID})
 		for _, r := range s.recordsIn(want.Name, 0, want.Next) {
-			got, err := n.r.Topics().Read(topic, r.offset, 1, func(n int) []byte { return make([]byte, n) })
+			got, err := n.r.Topics().Records.Read(topic, r.offset, 1, func(n int) []byte { return make([]byte, n) })
 			require.NoError(t, err)
 			b := got[0]
 			require.Contains(t, savedRecords(t, export.Batch{Topic: r.topic, FirstOffset: b.First, Count: b.Count, Timestamp: b.Timestamp, Records: b.Records}), r)

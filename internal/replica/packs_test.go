@@ -57,12 +57,12 @@ func (w written) requireOn(c *cluster, topic string, lowest record.Offset) {
 	for _, n := range c.up() {
 		t, err := n.r.Topics().Find(topic)
 		require.NoError(c.t, err, n.id)
-		at, err := n.r.Topics().Lowest(t)
+		at, err := n.r.Topics().Records.Lowest(t)
 		require.NoError(c.t, err, n.id)
 		require.Equal(c.t, lowest, at, n.id)
 		got := []string{}
 		for at < t.Next {
-			batches, err := n.r.Topics().Read(t, at, 100_000, func(n int) []byte { return make([]byte, n) })
+			batches, err := n.r.Topics().Records.Read(t, at, 100_000, func(n int) []byte { return make([]byte, n) })
 			require.NoError(c.t, err, n.id)
 			for _, b := range batches {
 				values, _ := testutil.Records[string](b.Records)
@@ -119,7 +119,7 @@ func TestPacksReplaceTheLog(t *testing.T) {
 			w.requireOn(c, topic, 0)
 		}
 		topics := c.node(nodeID(4)).r.Topics()
-		s := topics.Scan(nil, 0, func(uint64) bool { return true })
+		s := topics.Records.Scan(nil, 0, func(uint64) bool { return true })
 		for at, end := record.Position(0), topics.NextPosition(); at < end; at += 3 {
 			b, err := s.Peek(end)
 			require.NoError(t, err)

@@ -93,7 +93,7 @@ func (s reminders) requireRows(want ...record.Offset) {
 		topic, err := n.r.Topics().Find(s.name)
 		require.NoError(s.t, err)
 		for _, offset := range want {
-			batches, err := n.r.Topics().Read(topic.WithPins(), offset, 0, func(n int) []byte { return make([]byte, n) })
+			batches, err := n.r.Topics().Records.Read(topic.WithPins(), offset, 0, func(n int) []byte { return make([]byte, n) })
 			require.NoError(s.t, err)
 			require.Contains(s.t, string(batches[0].Records), fmt.Sprintf("<job %d>", offset))
 		}
@@ -148,7 +148,7 @@ func TestPinnedJobsFromFormat3AreIndexedAfterTheSwitch(t *testing.T) {
 		require.ErrorIs(t, err, catalog.ErrPinsNotIndexed)
 
 		require.NoError(t, s.leader().r.Upgrade(t.Context()))
-		require.False(t, s.leader().r.Topics().IsIndexing(new(s.now())), "reads by key go on")
+		require.False(t, s.leader().r.Topics().Keys.IsIndexing(new(s.now())), "reads by key go on")
 		s.pin()
 		s.requireRows(1, 3)
 		s.requireFound("bob", 1, 3)

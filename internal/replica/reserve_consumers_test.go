@@ -65,7 +65,7 @@ func TestConsumersGoOnWhileDisksAreLow(t *testing.T) {
 		require.ErrorAs(t, ack(dispatch.GiveUp), new(*replica.DiskLowError))
 		for _, n := range d.up() {
 			d.eventually(func() bool {
-				all := n.r.Topics().Consumers()
+				all := n.r.Topics().Consumers.List()
 				return len(all) == 2 && all[0].FirstOpen() == 2 && all[1].FirstOpen() == 2
 			}, "%s has both consumers at the last record", n.id)
 		}

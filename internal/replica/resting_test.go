@@ -62,7 +62,7 @@ func TestFinishedJobsAtRestExpireOnTime(t *testing.T) {
 		}
 		for _, step := range []struct{ seconds, lowest int }{{98, 0}, {6, 1}, {44, 1}, {6, 2}} {
 			c.pass(step.seconds)
-			lowest, err := c.leader().r.Topics().Lowest(c.topic())
+			lowest, err := c.leader().r.Topics().Records.Lowest(c.topic())
 			require.NoError(t, err)
 			require.EqualValues(t, step.lowest, lowest)
 		}

@@ -79,7 +79,7 @@ func (c sizedCluster) kept(topics ...string) (records int) {
 			other, _ := n.r.Topics().Find(name)
 			require.Equal(c.t, t.Floor, other.Floor)
 		}
-		lowest, err := c.leader().r.Topics().Lowest(t)
+		lowest, err := c.leader().r.Topics().Records.Lowest(t)
 		require.NoError(c.t, err)
 		records += int(t.Next - lowest)
 	}

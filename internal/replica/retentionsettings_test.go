@@ -56,7 +56,7 @@ func (c slowCluster) killJobs() {
 }
 
 func (c slowCluster) deadJobs() int {
-	return int(c.leader().r.Topics().QueuesOf(keptQueue.Topic)[0].Jobs.Summary().Counts[jobs.Dead])
+	return int(c.leader().r.Topics().Consumers.QueuesOf(keptQueue.Topic)[0].Jobs.Summary().Counts[jobs.Dead])
 }
 
 func TestADeadAgeInFlightKeepsDeadJobs(t *testing.T) {

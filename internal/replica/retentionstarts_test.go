@@ -28,7 +28,7 @@ func (c *cluster) reportStart(topic string) int {
 	require.NoError(c.t, err)
 	start, err := r.ReportStart(t.ID)
 	require.NoError(c.t, err)
-	offset, err := r.Topics().OffsetFrom(t, start)
+	offset, err := r.Topics().Records.OffsetFrom(t, start)
 	require.NoError(c.t, err)
 	return int(offset)
 }
@@ -37,7 +37,7 @@ func (c *cluster) lowestOffset(topic string) int {
 	topics := c.leader().r.Topics()
 	t, err := topics.Find(topic)
 	require.NoError(c.t, err)
-	offset, err := topics.Lowest(t)
+	offset, err := topics.Records.Lowest(t)
 	require.NoError(c.t, err)
 	return int(offset)
 }

@@ -79,14 +79,14 @@ func CheckGrowth(topics *catalog.Catalog, t *machine.Topic, to record.TopicConfi
 	}
 	why := t.GrowthObstacle(to)
 	for partition := range count {
-		for _, q := range topics.QueuesOf(record.RowName(t.Name, partition)) {
+		for _, q := range topics.Consumers.QueuesOf(record.RowName(t.Name, partition)) {
 			if setting := q.GrowthObstacle(); setting != "" && why == "" {
 				why = fmt.Sprintf("its queue %q has %s", q.Name, setting)
 			}
 		}
 	}
 	lastLetters := record.RowName(t.Name, to.PartitionCount()-1) + record.DeadSuffix
-	if len(lastLetters) > record.MaxStoredName && len(topics.QueuesOf(t.Name)) > 0 {
+	if len(lastLetters) > record.MaxStoredName && len(topics.Consumers.QueuesOf(t.Name)) > 0 {
 		why = fmt.Sprintf("the name of its queues' dead letters would have %d bytes, and the limit is %d", len(lastLetters), record.MaxStoredName)
 	}
 	if why != "" {
@@ -127,15 +127,15 @@ func (r *Replica) trimOnce(ctx context.Context, name string, id uint64, before r
 	case t.Config.AppendOnly: // also if nothing would go, so that a periodic trim fails at its first run
 		return batcher.Refusal(name, machine.AppendOnly)
 	case before > t.Next:
-		return r.topics.OutOfRange(t, before)
+		return r.topics.Records.OutOfRange(t, before)
 	case before > t.ReadEnd():
 		return batcher.Refusal(name, machine.HasOpenRecords)
 	}
 	floor := t.PositionAfter
 	if before < t.Next {
-		floor, _, err = r.topics.Locate(t, before) // so the topic holds no disk space below that record
+		floor, _, err = r.topics.Records.Locate(t, before) // so the topic holds no disk space below that record
 	}
-	if lowest, lowestErr := r.topics.ReadableFrom(t.WithPins(), max(before, 1)-1); lowestErr == nil && before <= lowest { // a trim is the remedy for a lost pack
+	if lowest, lowestErr := r.topics.Records.ReadableFrom(t.WithPins(), max(before, 1)-1); lowestErr == nil && before <= lowest { // a trim is the remedy for a lost pack
 		return nil
 	}
 	if before <= t.Pins.To { // only pins go
@@ -144,7 +144,7 @@ func (r *Replica) trimOnce(ctx context.Context, name string, id uint64, before r
 	if err != nil {
 		return err
 	}
-	check, err := r.topics.CheckCuts(ctx, record.BaseTopic(name), map[uint64]record.Position{t.ID: floor}, time.Now().Add(catalog.IndexPatience))
+	check, err := r.topics.Keys.CheckCuts(ctx, record.BaseTopic(name), map[uint64]record.Position{t.ID: floor}, time.Now().Add(catalog.IndexPatience))
 	if err != nil {
 		return err
 	}

@@ -36,7 +36,7 @@ func (s *retentionSim) requireRange(name string, lowest, next record.Offset) {
 	for _, n := range s.up() {
 		topic, err := n.r.Topics().Find(name)
 		require.NoError(s.t, err)
-		got, err := n.r.Topics().Lowest(topic)
+		got, err := n.r.Topics().Records.Lowest(topic)
 		require.NoError(s.t, err)
 		require.Equal(s.t, []record.Offset{lowest, next}, []record.Offset{got, topic.Next}, "%s on %s", name, n.id)
 	}
@@ -218,7 +218,7 @@ func TestMergedBatchesKeepTheirTopicsAndOffsets(t *testing.T) {
 			require.NoError(s.t, err)
 			topic, err := r.Topics().Find(names[i])
 			require.NoError(s.t, err)
-			got, err := r.Topics().Read(topic, res.Parts[0].Offset, 1, nil)
+			got, err := r.Topics().Records.Read(topic, res.Parts[0].Offset, 1, nil)
 			require.NoError(s.t, err)
 			at := uint64(res.Parts[0].Offset - got[0].First)
 			require.Equal(s.t, replica.Framed(strconv.Itoa(i)), record.Slice(got[0].Records, at, at+1))

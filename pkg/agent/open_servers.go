@@ -32,10 +32,10 @@ func (a *Agent) openListener() error {
 
 func (a *Agent) openMonitor() error {
 	a.topics = &monitor.TopicMeter{ID: a.id, Replica: a.replica, Policy: a.policy, Events: a.events, Logger: a.logger}
-	losses := &monitor.LossWatch{ID: a.id, Catalog: a.replica.Topics(), Clock: a.now, Events: a.events, Logger: a.logger}
+	losses := &monitor.LossWatch{ID: a.id, Catalog: monitor.CatalogOf(a.replica.Topics()), Clock: a.now, Events: a.events, Logger: a.logger}
 	a.observer = &monitor.Observer{ID: a.id, Replica: a.replica, Gossip: a.gossip, Topics: a.topics, Losses: losses, Events: a.events}
 	a.surveyor = &monitor.Surveyor{
-		View: a.replica.View, Catalog: a.replica.Topics(), Clock: a.now,
+		View: a.replica.View, Catalog: monitor.CatalogOf(a.replica.Topics()), Clock: a.now,
 		Activity: a.replica.Consumers().Activity, Counts: a.replica.Consumers().Counts, LastLoss: losses.LastLoss,
 	}
 	a.table = a.topics.NewTable()

@@ -223,14 +223,14 @@ func (n *node) receive(count int) {
 
 // describeJobs returns all replicated state of the queue.
 func (n *node) describeJobs() string {
-	view, err := n.Topics().Consumer(mail)
+	view, err := n.Topics().Consumers.Find(mail)
 	require.NoError(n.t, err)
 	letters, err := n.Topics().Find(mail.Topic + record.DeadSuffix)
 	require.NoError(n.t, err)
 	c := view.Consumer
 	text := fmt.Appendf(nil, "%d records, %d letters, %d rows, epoch %x, %#v", view.Topic.Next, letters.Next, view.Quota.Rows, c.Epoch, c.Progress)
 	for offset := range view.Topic.Next {
-		batches, err := n.Topics().Read(view.Topic, offset, 1, func(n int) []byte { return make([]byte, n) })
+		batches, err := n.Topics().Records.Read(view.Topic, offset, 1, func(n int) []byte { return make([]byte, n) })
 		text = fmt.Append(text, err)
 		if len(batches) > 0 {
 			rec := record.Slice(batches[0].Records, uint64(offset-batches[0].First), uint64(offset-batches[0].First+1))

@@ -342,10 +342,10 @@ func (p *pair) unsettled(r *replica.Replica, mem *memfs.FS, allowed []string) st
 		if err != nil {
 			continue
 		}
-		at, err := r.Topics().Lowest(topic)
+		at, err := r.Topics().Records.Lowest(topic)
 		for err == nil && at < topic.Next {
 			var batches []record.Batch
-			batches, err = r.Topics().Read(topic, at, 1<<16, func(n int) []byte { return make([]byte, n) })
+			batches, err = r.Topics().Records.Read(topic, at, 1<<16, func(n int) []byte { return make([]byte, n) })
 			for _, b := range batches {
 				got, _ := testutil.Records[string](b.Records)
 				values[name], at = append(values[name], got...), b.Next()
@@ -386,7 +386,7 @@ func keyOf(rec string) byte { return record.KeyField([]byte(rec))[0] }
 // hasIndex reports whether reads by key give exactly the topic's records. That also needs compaction to have finished.
 func hasIndex(c *catalog.Catalog, id uint64, records []string) bool {
 	for key := range byte(pairKeys) {
-		page, err := c.ReadKey(id, catalog.KeyQuery{Key: []byte{key}, MaxRecords: 1000, MaxBytes: 1 << 20})
+		page, err := c.Keys.ReadKey(id, catalog.KeyQuery{Key: []byte{key}, MaxRecords: 1000, MaxBytes: 1 << 20})
 		want := slices.DeleteFunc(slices.Clone(records), func(rec string) bool { return keyOf(rec) != key })
 		if err != nil || !slices.EqualFunc(page.Records, want, func(b record.Batch, rec string) bool { return slices.Equal(b.Records, testutil.Batch(rec)) }) {
 			return false

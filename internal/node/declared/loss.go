@@ -118,10 +118,10 @@ func topicsBelow(c *catalog.Catalog, floorOf func(catalog.Topic) record.Position
 		if s == nil {
 			continue
 		}
-		from, errFrom := c.Lowest(t)
+		from, errFrom := c.Records.Lowest(t)
 		to, errTo := from, error(nil)
 		if position := floorOf(t); position > t.Floor {
-			to, errTo = c.OffsetFrom(t, position)
+			to, errTo = c.Records.OffsetFrom(t, position)
 		}
 		if failed := cmp.Or(errFrom, errTo); failed != nil {
 			err = failed
@@ -158,16 +158,16 @@ func (p *Policy) lossByBlock(d config.Topic, t catalog.Topic) loss {
 	if lowered == 0 || t.Config.AppendOnly {
 		return loss{}
 	}
-	from, err := topics.Lowest(t)
+	from, err := topics.Records.Lowest(t)
 	to := from
 	setting := record.SetsRetainAge
 	limit := []any{"age", d.RetainAge}
 	if err == nil && lowered&record.SetsRetainAge != 0 {
-		to, err = topics.OffsetAt(t, p.clock().Add(-d.RetainAge).UnixNano())
+		to, err = topics.Records.OffsetAt(t, p.clock().Add(-d.RetainAge).UnixNano())
 	}
 	if err == nil && lowered&record.SetsRetainSize != 0 {
-		floor, floorErr := topics.FloorWithin(t, uint64(d.RetainSize))
-		bySize, offsetErr := topics.OffsetFrom(t, floor)
+		floor, floorErr := topics.Space.FloorWithin(t, uint64(d.RetainSize))
+		bySize, offsetErr := topics.Records.OffsetFrom(t, floor)
 		err = cmp.Or(floorErr, offsetErr)
 		if bySize > to {
 			to = bySize
@@ -204,7 +204,7 @@ func (p *Policy) lossByKeys(d config.Topic, t catalog.Topic) loss {
 	if !beginsCompaction && !lowersLag || !t.HasRecords() {
 		return loss{}
 	}
-	lowest, _ := topics.Lowest(t) // 0 gives a bound too
+	lowest, _ := topics.Records.Lowest(t) // 0 gives a bound too
 	n := uint64(max(t.Next-lowest, 1) - 1)
 	if !beginsCompaction {
 		return loss{

@@ -32,18 +32,29 @@ const (
 	maxExactAges = 2000
 )
 
-// ConsumerCatalog is what a survey and a LossWatch need of a *catalog.Catalog. Lag reads a record.
-type ConsumerCatalog interface {
-	catalog.Journal
-	ConsumersOf(topic string) []*machine.Consumer
-	QueuesOf(topic string) []*machine.Consumer
-	GroupsFrom(name string) iter.Seq[catalog.KafkaGroup]
-	Find(topic string) (catalog.Topic, error)
-	ShownName(row string) string
-	Lowest(catalog.Topic) (record.Offset, error)
-	EstimateLowest(catalog.Topic) (record.Offset, error)
-	AppendedBy(catalog.Topic, record.Offset) (time.Time, bool)
-	Lag(*machine.Consumer, time.Time) (catalog.Lag, error)
+// ConsumerCatalog is what a survey and a LossWatch need of a *catalog.Catalog and its parts.
+type ConsumerCatalog struct {
+	Topics interface {
+		catalog.Journal
+		Find(topic string) (catalog.Topic, error)
+		ShownName(row string) string
+	}
+	Records interface {
+		Lowest(catalog.Topic) (record.Offset, error)
+		EstimateLowest(catalog.Topic) (record.Offset, error)
+		AppendedBy(catalog.Topic, record.Offset) (time.Time, bool)
+	}
+	Consumers interface {
+		Of(topic string) []*machine.Consumer
+		QueuesOf(topic string) []*machine.Consumer
+		GroupsFrom(name string) iter.Seq[catalog.KafkaGroup]
+		Lag(*machine.Consumer, time.Time) (catalog.Lag, error) // reads a record
+	}
+}
+
+// CatalogOf returns the ConsumerCatalog of c.
+func CatalogOf(c *catalog.Catalog) ConsumerCatalog {
+	return ConsumerCatalog{c, &c.Records, &c.Consumers}
 }
 
 // consumerStats holds the measurements of one consumer, or the totals of all consumers.
@@ -149,7 +160,7 @@ func (c *consumerStats) add(f *consumerStats) {
 func (s *Surveyor) refresh(ctx context.Context, now time.Time) {
 	noticed := now
 	if s.agenda == nil {
-		s.agenda = catalog.NewAgenda(s.Catalog, catalog.WithCursors|catalog.WithQueues)
+		s.agenda = catalog.NewAgenda(s.Catalog.Topics, catalog.WithCursors|catalog.WithQueues)
 		s.topics = make(map[string][]*surveyedConsumer)
 		noticed = time.Time{} // the dead letters that the first survey finds count as old
 	}
@@ -166,14 +177,14 @@ func (s *Surveyor) refresh(ctx context.Context, now time.Time) {
 // refreshTopic replaces the consumers of a topic. noticed is the time for new dead letters.
 func (s *Surveyor) refreshTopic(name string, now, noticed time.Time) error {
 	var consumers []*surveyedConsumer
-	for _, state := range s.Catalog.ConsumersOf(name) {
+	for _, state := range s.Catalog.Consumers.Of(name) {
 		consumers = append(consumers, &surveyedConsumer{Consumer: state, consumerStats: consumerStats{dead: state.Dead, skipped: state.Skipped}})
 	}
 	if consumers == nil {
 		delete(s.topics, name)
 		return nil
 	}
-	t, err := s.Catalog.Find(name)
+	t, err := s.Catalog.Topics.Find(name)
 	if err == nil {
 		err = s.count(t, consumers)
 	}
@@ -189,7 +200,7 @@ func (s *Surveyor) refreshTopic(name string, now, noticed time.Time) error {
 	}
 	if c := slowest(consumers); c != nil && c.Records > 0 && c.since.IsZero() {
 		var isPacked bool
-		c.since, isPacked = s.Catalog.AppendedBy(t, c.first)
+		c.since, isPacked = s.Catalog.Records.AppendedBy(t, c.first)
 		if !isPacked {
 			s.measureAge(c, now)
 		}
@@ -220,7 +231,7 @@ func (s *Surveyor) count(t catalog.Topic, consumers []*surveyedConsumer) error {
 	if !slices.ContainsFunc(consumers, func(c *surveyedConsumer) bool { return c.FirstOpen() < t.Next }) {
 		return nil
 	}
-	lowest, err := s.Catalog.EstimateLowest(t) // zero after an error
+	lowest, err := s.Catalog.Records.EstimateLowest(t) // zero after an error
 	for _, c := range consumers {
 		lowest := lowest
 		if c.Queue && t.HasPins() {

@@ -48,7 +48,7 @@ func (e *fakeCatalog) ChangedSince(catalog.Bookmark, catalog.Scope) ([]string, c
 
 func (e *fakeCatalog) SortByID(names []string) { slices.Sort(names) }
 
-func (e *fakeCatalog) ConsumersOf(topic string) []*machine.Consumer { return e.byTopic[topic] }
+func (e *fakeCatalog) Of(topic string) []*machine.Consumer { return e.byTopic[topic] }
 
 func (e *fakeCatalog) QueuesOf(topic string) []*machine.Consumer {
 	return slices.DeleteFunc(slices.Clone(e.byTopic[topic]), func(c *machine.Consumer) bool { return !c.Queue })
@@ -100,7 +100,7 @@ func (e *fakeCatalog) add(topic, name string, queue bool, next record.Offset) *m
 func (e *fakeCatalog) surveyor() *Surveyor {
 	e.now = time.Now()
 	return &Surveyor{
-		Catalog: e, Clock: time.Now, Activity: func(*machine.Consumer) dispatch.Activity { return dispatch.Activity{} },
+		Catalog: ConsumerCatalog{e, e, e}, Clock: time.Now, Activity: func(*machine.Consumer) dispatch.Activity { return dispatch.Activity{} },
 		Counts: func(*machine.Consumer, uint64) jobs.Counts { return jobs.Counts{} }, LastLoss: new(LossWatch).LastLoss,
 	}
 }

@@ -36,7 +36,7 @@ type groupSurvey struct {
 // surveyGroups sums the lags that the survey has counted, so it reads nothing from disk.
 func (s *Surveyor) surveyGroups(all []*surveyedConsumer) (v groupSurvey) {
 	isGroup := map[string]bool{}
-	for g := range s.Catalog.GroupsFrom("") {
+	for g := range s.Catalog.Consumers.GroupsFrom("") {
 		isGroup[g.Name] = g.HasRow
 		if g.MemberCount > 0 {
 			v.named = append(v.named, g.Group)

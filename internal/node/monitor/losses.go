@@ -57,12 +57,12 @@ func (w *LossWatch) check() {
 		return
 	}
 	if w.agenda == nil {
-		w.agenda = catalog.NewAgenda(w.Catalog, catalog.WithQueues)
+		w.agenda = catalog.NewAgenda(w.Catalog.Topics, catalog.WithQueues)
 		w.queues = make(map[string]map[string]*queueLoss)
 	}
 	for _, topic := range w.agenda.Due(began, maps.Keys(w.queues)) {
 		current := make(map[string]*queueLoss)
-		for _, c := range w.Catalog.QueuesOf(topic) {
+		for _, c := range w.Catalog.Consumers.QueuesOf(topic) {
 			q := w.stateOf(c)
 			current[c.Name] = q
 			err := w.count(c, q)
@@ -104,14 +104,14 @@ func (w *LossWatch) stateOf(c *machine.Consumer) *queueLoss {
 
 // count updates q.
 func (w *LossWatch) count(c *machine.Consumer, q *queueLoss) error {
-	t, err := w.Catalog.Find(c.Topic)
+	t, err := w.Catalog.Topics.Find(c.Topic)
 	if err != nil {
 		return err
 	}
 	// Pinned jobs lie below the floor and can still run. They would otherwise count as lost.
 	t = t.WithPins()
 	if t.FloorVersion() != q.floor && c.FirstOpen() < t.Next {
-		q.lowest, err = w.Catalog.Lowest(t.NoWait())
+		q.lowest, err = w.Catalog.Records.Lowest(t.NoWait())
 		if err != nil {
 			return err
 		}

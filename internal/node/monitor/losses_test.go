@@ -17,7 +17,7 @@ func TestEachLostJobIsReportedOnce(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		var e fakeCatalog
 		var log bytes.Buffer
-		w := &LossWatch{Catalog: &e, Clock: time.Now, Logger: hclog.New(&hclog.LoggerOptions{Output: &log})}
+		w := &LossWatch{Catalog: ConsumerCatalog{&e, &e, &e}, Clock: time.Now, Logger: hclog.New(&hclog.LoggerOptions{Output: &log})}
 		checkAfter := func(d time.Duration) string {
 			time.Sleep(d)
 			log.Reset()

@@ -200,7 +200,7 @@ func (m *consumerMetrics) Collect(ch chan<- prometheus.Metric) {
 	gauge(ch, m.allLost, float64(v.lost))
 	jobGauges(ch, m.allJobs, v.total.jobs)
 	for _, c := range v.named {
-		labels := []string{m.surveyor.Catalog.ShownName(c.Topic), c.Kind(), c.Name}
+		labels := []string{m.surveyor.Catalog.Topics.ShownName(c.Topic), c.Kind(), c.Name}
 		gauge(ch, m.lag, float64(c.Records), labels...)
 		gauge(ch, m.age, c.Age.Seconds(), labels...)
 		gauge(ch, m.skipped, float64(c.skipped), labels...)

@@ -67,7 +67,7 @@ func quotasTable(c *catalog.Catalog) adminpage.Table {
 			{Text: q.Kind.String()}, {Text: strconv.Itoa(int(q.Used))}, limit(q.Used, q.Max), limit(q.ByLargest, q.MaxPerPrincipal), {Text: adminpage.OrDash(largest)},
 		}})
 	}
-	if u := c.JobUsage(); u.Limit > 0 {
+	if u := c.Consumers.JobUsage(); u.Limit > 0 {
 		most := limit(scheduling(u))
 		largest := ""
 		most.Text = strconv.Itoa(u.Limit)

@@ -66,7 +66,7 @@ func (m *TopicMeter) measure() *topicUsage {
 	u.quotas = topics.Quotas()
 	u.jobs.Quota = topics.JobQuota()
 	if used, limit := scheduling(u.jobs); 100*uint64(used) >= clearPercent*uint64(limit) {
-		u.jobs = topics.JobUsage() // it visits every queue, and only a warning needs that
+		u.jobs = topics.Consumers.JobUsage() // it visits every queue, and only a warning needs that
 	}
 	u.MaxTopics = cmp.Or(u.MaxTopics, int(m.Replica.TopicLimits().Max))
 	u.capacity = unknownCapacity
@@ -136,8 +136,8 @@ func (m *TopicMeter) Summary() TopicSummary {
 	s := TopicSummary{Enabled: topics.IsEnabled(), Count: topics.CountWholeTopics()}
 	s.Warnings = slices.AppendSeq([]string{}, maps.Values(m.currentWarnings()))
 	slices.Sort(s.Warnings)
-	if t, ok := topics.Holder(); ok {
-		if extent, err := topics.Extent(t); err == nil {
+	if t, ok := topics.Space.Holder(); ok {
+		if extent, err := topics.Space.Extent(t); err == nil {
 			s.Holder = topics.ShownName(t.Name)
 			s.Held = extent.Held
 		}
@@ -156,7 +156,7 @@ type topicFigures struct {
 func (m *TopicMeter) figuresOf(name string) (sum topicFigures, _ error) {
 	rows, err := m.Replica.Topics().Select(name)
 	for _, t := range rows {
-		extent, extentErr := m.Replica.Topics().Extent(t)
+		extent, extentErr := m.Replica.Topics().Space.Extent(t)
 		err = cmp.Or(err, extentErr)
 		sum.Lowest += extent.Lowest
 		sum.Bytes += extent.Bytes

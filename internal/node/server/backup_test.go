@@ -203,7 +203,7 @@ func TestAnErasureEndsNoBackup(t *testing.T) {
 	changed := r.planBackup("").ok(t)
 	require.NoError(t, r.real.TrimTopic(r.ctx, "trimmed", 0, 1))
 	purge := call(r.real.Erase(r.ctx, "", manifest.Erase{})).ok(t)
-	require.Eventually(t, func() bool { return r.real.Topics().AwaitedBackup() != "" }, testTimeout, time.Millisecond)
+	require.Eventually(t, func() bool { return r.real.Topics().Holds.AwaitedBackup() != "" }, testTimeout, time.Millisecond)
 	require.Equal(t, []string{"a 0+1", "b 0+1"}, r.fetchBackup(unchanged).ok(t))
 	require.Less(t, r.real.Packer().Status().Purged, purge)
 	require.Equal(t, []string{"a 0+1", "b 0+1", "trimmed 0+1"}, r.fetchBackup(changed).ok(t))

@@ -147,7 +147,7 @@ func TestGrowingEndsTheWaitingCallsOnTheBareName(t *testing.T) {
 	cursor := open("orders", "tail")
 	first := open("orders:0", "")
 	letters := open("orders.dead", "")
-	require.Eventually(t, func() bool { return len(r.real.Topics().Consumers()) == 4 }, testTimeout, time.Millisecond)
+	require.Eventually(t, func() bool { return len(r.real.Topics().Consumers.List()) == 4 }, testTimeout, time.Millisecond)
 
 	call(r.root.SetTopic(r.ctx, &logv1.SetTopicRequest{Topic: "orders", Partitions: new(uint32(3))})).ok(t)
 	r.fill("orders:2", "new")

@@ -289,7 +289,7 @@ func (r *namesRig) suggestion(t *testing.T, short, fields, topic string) string 
 
 // state describes the consumers and the ends of a topic's partitions.
 func (r *namesRig) state(bare string) (lines []string) {
-	for _, c := range r.real.Topics().Consumers() {
+	for _, c := range r.real.Topics().Consumers.List() {
 		if strings.TrimSuffix(record.BaseTopic(c.Topic), record.DeadSuffix) == bare {
 			topic := call(r.real.Topics().Find(c.Topic)).ok(r.t)
 			lines = append(lines, fmt.Sprint(c.Consumer, c.Epoch, c.Next, c.QueueConfig, c.Dead, topic.Next))
@@ -423,7 +423,7 @@ func TestWaitingCallsEndWhenTheyLoseTheirName(t *testing.T) {
 			go func() {
 				ended <- call(r.alice.Receive(r.ctx, &logv1.ReceiveRequest{Topic: "orders", Queue: "received", WaitMs: longestWaitMs})).err
 			}()
-			require.Eventually(t, func() bool { return len(r.real.Topics().Consumers()) == 5 }, testTimeout, time.Millisecond)
+			require.Eventually(t, func() bool { return len(r.real.Topics().Consumers.List()) == 5 }, testTimeout, time.Millisecond)
 
 			r.set(authz.NamesEnforce, rules...)
 			for _, err := range []error{call(lost.Recv()).err, call(hold.Recv()).err, <-ended, <-ended} {

@@ -67,7 +67,7 @@ func TestCursorLifecycle(t *testing.T) {
 	ahead := call(record.ParseToken("", done)).ok(t)
 	ahead.Offset++
 	require.Equal(t, billingMoved, r.commit(ahead.Token()).refusal(t), "its check fits no record")
-	stored, _ := r.real.Topics().Consumer(ahead.Consumer)
+	stored, _ := r.real.Topics().Consumers.Find(ahead.Consumer)
 	ahead.Epoch = stored.Consumer.Epoch
 	requireField(t, "done", r.commit(ahead.Token()).err)
 	require.Equal(t, apierr.OutOfRange{Offset: 3, Next: 2}, r.rewind(3).refusal(t))

@@ -101,7 +101,7 @@ func (n *node) applyLocked(data []byte) {
 	assert.NoError(n.tb, err)
 	n.topics.Stage(n.state, catalog.Update{Accepted: result.Accepted, All: entry.IsControl(data)})
 	assert.NoError(n.tb, n.records.Publish(result.Accepted))
-	n.topics.ShowConsumers(n.state, nil)
+	n.topics.Consumers.Show(n.state, nil)
 	n.topics.Wake()
 }
 

@@ -33,7 +33,7 @@ func (r *kafkaReadRig) join(group string) machine.Group {
 		ProtocolType: []byte("test"), Protocols: []*nodev1.GroupProtocol{{Name: []byte("p")}},
 	})).ok(r.t)
 	require.Nil(r.t, call(r.kafka.SyncGroup(r.forAlice, &nodev1.SyncGroupRequest{Group: []byte(group), Member: member, Generation: joined.Generation})).ok(r.t).Error)
-	g, _, err := r.real.Topics().Group(group)
+	g, _, err := r.real.Topics().Consumers.Group(group)
 	require.NoError(r.t, err)
 	return g.Group
 }

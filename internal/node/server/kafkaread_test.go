@@ -230,7 +230,7 @@ func TestKafkaSearchesAgreeWithAScan(t *testing.T) {
 			}
 			skippable := func(from record.Offset) record.Offset {
 				topics := r.real.Topics()
-				return call(topics.SkipOlder(call(topics.Find("orders")).ok(t), from, math.MaxInt64)).ok(t)
+				return call(topics.Records.SkipOlder(call(topics.Find("orders")).ok(t), from, math.MaxInt64)).ok(t)
 			}
 			write(time.Now().Add(time.Hour)) // later than their append times
 			r.packAll()

@@ -34,7 +34,7 @@ func startIdle(t *testing.T) *topicRig {
 
 // awaitReceivers blocks until n receivers wait on the queue mail.
 func (r *topicRig) awaitReceivers(n int) {
-	q := call(r.real.Topics().Consumer(record.Consumer{Topic: "orders", Name: "mail", Queue: true})).ok(r.t).Consumer
+	q := call(r.real.Topics().Consumers.Find(record.Consumer{Topic: "orders", Name: "mail", Queue: true})).ok(r.t).Consumer
 	require.Eventually(r.t, func() bool { return r.real.Consumers().Activity(q).Waiting == n }, 2*time.Minute, time.Millisecond)
 }
 
@@ -52,7 +52,7 @@ func TestWaitingCallsAndHoldsEnd(t *testing.T) {
 			go func() { ended <- call(r.alice.Consume(ctx, next)).err }()
 			go func() { ended <- call(r.alice.Receive(ctx, mail(1, longestWaitMs))).err }()
 			r.awaitReceivers(1)
-			require.Eventually(t, func() bool { return len(r.real.Topics().Consumers()) == 2 }, testTimeout, time.Millisecond)
+			require.Eventually(t, func() bool { return len(r.real.Topics().Consumers.List()) == 2 }, testTimeout, time.Millisecond)
 			hold := call(r.proxy().HoldCursor(r.ctx, &nodev1.HoldCursorRequest{Topic: "orders", Cursor: "owned", Exclusive: true})).ok(t)
 			call(hold.Recv()).ok(t)
 			standby := call(r.alice.ConsumeStream(r.ctx, &logv1.TopicConsumeRequest{Topic: "orders", Cursor: "owned", Exclusive: true})).ok(t)

@@ -89,7 +89,7 @@ func TestAPreviewAndADeletionCoverAllPartitions(t *testing.T) {
 
 	call(r.root.DeleteTopic(r.ctx, &logv1.DeleteTopicRequest{Topic: "orders"})).ok(t)
 	require.IsType(t, apierr.TopicNotFound{}, call(r.root.Consume(r.ctx, &logv1.TopicConsumeRequest{Topic: "orders:10"})).refusal(t))
-	require.Len(t, r.real.Topics().Consumers(), 2)
+	require.Len(t, r.real.Topics().Consumers.List(), 2)
 }
 
 func TestRefusedChangesOfPartitionsNameTheirCause(t *testing.T) {

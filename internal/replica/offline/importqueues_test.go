@@ -21,7 +21,7 @@ import (
 
 var importedQueue = record.Consumer{Topic: "mail", Name: "send", Queue: true}
 
-func (s *server) queueState() *machine.Consumer { return s.Topics().QueuesOf("mail")[0] }
+func (s *server) queueState() *machine.Consumer { return s.Topics().Consumers.QueuesOf("mail")[0] }
 
 func (s *server) changeQueue(c dispatch.Change) {
 	_, err := s.Consumers().Change(s.t.Context(), dispatch.Caller{}, importedQueue, c)

@@ -177,10 +177,10 @@ func (s *server) contents() map[uint64]topicContents {
 	all := map[uint64]topicContents{}
 	for _, t := range topics {
 		c := topicContents{t.Name, t.Config, t.Next, map[record.Offset]string{}}
-		at, err := s.Topics().Lowest(t)
+		at, err := s.Topics().Records.Lowest(t)
 		require.NoError(s.t, err)
 		for at < t.Next {
-			batches, err := s.Topics().Read(t, at, 1<<20, func(n int) []byte { return make([]byte, n) })
+			batches, err := s.Topics().Records.Read(t, at, 1<<20, func(n int) []byte { return make([]byte, n) })
 			require.NoError(s.t, err, "offset %d of %s", at, t.Name)
 			for _, b := range batches {
 				records, _ := testutil.Records[string](b.Records)
@@ -200,7 +200,7 @@ func (s *server) contents() map[uint64]topicContents {
 // progress returns the first unfinished offset of each consumer.
 func (s *server) progress() map[record.Consumer]record.Offset {
 	all := map[record.Consumer]record.Offset{}
-	for _, c := range s.Topics().Consumers() {
+	for _, c := range s.Topics().Consumers.List() {
 		all[c.Consumer] = c.FirstOpen()
 	}
 	return all

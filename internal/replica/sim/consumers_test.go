@@ -167,7 +167,7 @@ func (c *simClient) stream(ctx context.Context, n *simNode) {
 	}
 	defer h.Release()
 	for at := h.At; ctx.Err() == nil; {
-		batches, err := n.r.Topics().Read(h.Topic, at.Offset, 1, func(n int) []byte { return make([]byte, n) })
+		batches, err := n.r.Topics().Records.Read(h.Topic, at.Offset, 1, func(n int) []byte { return make([]byte, n) })
 		if err != nil || len(batches) == 0 || batches[0].IsHole() { // next passes holes
 			return
 		}

@@ -130,7 +130,7 @@ func isFinal(err error) bool {
 
 // moveTo continues on another node, or on a restarted one.
 func (f *simFollower) moveTo(r *simReader) bool {
-	reader, err := r.c.NewReader(f.query)
+	reader, err := r.c.Records.NewReader(f.query)
 	if err != nil {
 		r.violate(ruleFollows, "%s refuses %+v: %v", r.n.id, f.query, err)
 		return false

@@ -87,7 +87,7 @@ func (c *simClient) retainJobs(ctx context.Context, n *simNode) {
 
 // operateJobs makes a random call of an operator on jobs.
 func (c *simClient) operateJobs(ctx context.Context, n *simNode) {
-	view, _ := n.r.Topics().Consumer(c.consumer)
+	view, _ := n.r.Topics().Consumers.Find(c.consumer)
 	if view.Consumer == nil {
 		return
 	}
@@ -119,7 +119,7 @@ func (c *simClient) operateJobs(ctx context.Context, n *simNode) {
 
 // prepareQueue creates the queue, or at times ends its pause, and reports whether it exists.
 func (c *simClient) prepareQueue(ctx context.Context, n *simNode) bool {
-	r, err := n.r.Topics().Consumer(c.consumer)
+	r, err := n.r.Topics().Consumers.Find(c.consumer)
 	settings := record.QueueConfig{Lease: 500 * time.Millisecond << c.rng.IntN(3), MaxAttempts: 3, MaxOpen: 1 + 3*c.rng.Uint32N(4), ByKey: c.consumer == simKeyed}
 	caller := dispatch.Caller{Creator: c.rng.Uint64N(2)}
 	switch {
@@ -191,7 +191,7 @@ func (c *simClient) ack(ctx context.Context, n *simNode, receipt record.Mark) {
 	due := time.Now().Add(a.Delay)
 	switch {
 	case c.oneIn(5):
-		view, _ := n.r.Topics().Consumer(c.consumer)
+		view, _ := n.r.Topics().Consumers.Find(c.consumer)
 		a.Action = dispatch.Retry
 		if view.Consumer != nil && view.Consumer.Backoff > 0 && c.oneIn(2) {
 			a.UseBackoff, due = true, time.Now().Add(simBackoff*time.Duration(min(receipt.Attempt, 2)))

@@ -96,7 +96,7 @@ func (c *simClient) deleteJobKey(ctx context.Context, n *simNode) {
 // Its topic has tombstones at even offsets, and values at odd ones.
 func (c *simClient) oversleep(ctx context.Context, n *simNode) {
 	t, err := n.r.Topics().Find(c.consumer.Topic)
-	view, _ := n.r.Topics().Consumer(c.consumer)
+	view, _ := n.r.Topics().Consumers.Find(c.consumer)
 	switch cursor := view.Consumer; {
 	case err != nil:
 		_ = n.r.CreateTopic(ctx, c.consumer.Topic, record.TopicConfig{Keys: record.KeysHistory, TombstoneAge: simTombstoneAge}, 0)
@@ -149,7 +149,7 @@ func (r *simReader) readKey(q catalog.KeyQuery) bool {
 	var page catalog.KeyPage
 	var err error
 	return r.try(func() error {
-		page, err = r.c.ReadKey(r.t.ID, q)
+		page, err = r.c.Keys.ReadKey(r.t.ID, q)
 		if errors.Is(err, catalog.ErrNotIndexed) || errors.Is(err, catalog.ErrNotFound) {
 			return nil // readAllKeys insists on a result
 		}

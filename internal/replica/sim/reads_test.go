@@ -130,7 +130,7 @@ func anyRecord(*simRecord) bool { return true }
 
 func (r *simReader) lowest() bool {
 	var got record.Offset
-	return r.try(func() (err error) { got, err = r.c.Lowest(r.t); return err }, func() {
+	return r.try(func() (err error) { got, err = r.c.Records.Lowest(r.t); return err }, func() {
 		r.checkFound("the lowest offset", got, anyRecord)
 		if got > 0 && r.want.lowest == 0 && r.t.HasKeys() {
 			r.fail(ruleReadable, "compaction has raised the lowest offset to %d", got)
@@ -144,12 +144,12 @@ func (r *simReader) search(offset record.Offset) bool {
 	rec := r.want.records[offset]
 	r.mu.Unlock()
 	var got record.Offset
-	return r.try(func() (err error) { got, err = r.c.OffsetFrom(r.t, rec.position); return err }, func() {
+	return r.try(func() (err error) { got, err = r.c.Records.OffsetFrom(r.t, rec.position); return err }, func() {
 		r.checkFound(fmt.Sprint("the offset from position ", rec.position), got, func(x *simRecord) bool { return x.position >= rec.position })
 		if got < offset {
 			r.fail(ruleReadable, "the position of offset %d leads to %d", offset, got)
 		}
-	}) && r.try(func() (err error) { got, err = r.c.OffsetAt(r.t, rec.appended); return err }, func() {
+	}) && r.try(func() (err error) { got, err = r.c.Records.OffsetAt(r.t, rec.appended); return err }, func() {
 		r.checkFound(fmt.Sprint("the offset at the time of ", offset), got, func(x *simRecord) bool { return x.appended >= rec.appended })
 		// The log searches the latest times so far, of all topics.
 		if got < r.t.Next && r.model.log[r.want.records[got].position].latest < rec.appended {
@@ -165,7 +165,7 @@ func (r *simReader) read(offset *record.Offset, maxBytes int) bool {
 	var clean, horizon record.Offset
 	return r.try(func() (err error) {
 		clean = r.c.KeysOf(r.t.ID).Clean
-		batches, err = r.c.Read(r.t, *offset, maxBytes, func(n int) []byte { return make([]byte, n) })
+		batches, err = r.c.Records.Read(r.t, *offset, maxBytes, func(n int) []byte { return make([]byte, n) })
 		horizon = r.c.KeysOf(r.t.ID).Horizon
 		if errors.As(err, &outside) && outside.Lowest > uint64(*offset) {
 			return nil
@@ -202,7 +202,7 @@ func (r *simReader) readPins() bool {
 	for _, offset := range pinned {
 		var batches []record.Batch
 		read := func() (err error) {
-			batches, err = r.c.Read(r.t.WithPins(), offset, 1, func(n int) []byte { return make([]byte, n) })
+			batches, err = r.c.Records.Read(r.t.WithPins(), offset, 1, func(n int) []byte { return make([]byte, n) })
 			r.mu.Lock()
 			defer r.mu.Unlock()
 			if r.want.records[offset].deletedBy != 0 { // its job has just ended
@@ -254,7 +254,7 @@ func (r *simReader) checkScanned(t *simTopic, b *record.Batch) {
 
 // scan reads the positions [from, to) of all topics, as backups and mirrors do. It calls between after each batch.
 func (r *simReader) scan(from, to record.Position, between func()) bool {
-	for s := r.c.Scan(nil, from, func(uint64) bool { return true }); from < to; between() {
+	for s := r.c.Records.Scan(nil, from, func(uint64) bool { return true }); from < to; between() {
 		b, topic := record.Batch{Position: to}, uint64(0)
 		ok := r.try(func() error {
 			next, err := s.Peek(to)

@@ -41,7 +41,7 @@ func (r *simReader) readNewestOfAll(keys ...string) bool {
 	var err error
 	var doubt *catalog.DoubtfulKeyError
 	return r.try(func() error {
-		page, err = r.c.ReadNewestOfAll(r.t.ID, query, 1<<30)
+		page, err = r.c.Keys.ReadNewestOfAll(r.t.ID, query, 1<<30)
 		if errors.As(err, &doubt) || errors.Is(err, catalog.ErrNotIndexed) || errors.Is(err, catalog.ErrNotFound) || errors.Is(err, catalog.ErrNoKeys) {
 			return nil // wholeTopicProblem insists on a result
 		}
@@ -108,7 +108,7 @@ func (r *simReader) scanForKey(key string) bool {
 	var page catalog.KeyPage
 	var err error
 	return r.try(func() error {
-		page, err = r.c.ReadOrScanKeyOfAll(r.t.ID, catalog.KeyQuery{Key: []byte(key), OnlyNewest: true, MaxRecords: 1, MaxBytes: 1 << 20})
+		page, err = r.c.Keys.ReadOrScanKeyOfAll(r.t.ID, catalog.KeyQuery{Key: []byte(key), OnlyNewest: true, MaxRecords: 1, MaxBytes: 1 << 20})
 		if errors.As(err, new(*catalog.DoubtfulKeyError)) || errors.Is(err, catalog.ErrNotIndexed) || errors.Is(err, catalog.ErrNotFound) {
 			return nil // the topic has just changed
 		}

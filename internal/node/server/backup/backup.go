@@ -73,11 +73,11 @@ func (s *Service) plan(ctx context.Context, req *nodev1.PlanBackupRequest, w *pl
 		return &replica.EmptyLogError{Why: why}
 	}
 	cleans := map[uint64]record.Offset{} // before the hold, so that they are true of its files
-	for _, id := range s.Catalog.KeyedTopics() {
+	for _, id := range s.Catalog.Keys.KeyedTopics() {
 		cleans[id] = s.Catalog.KeysOf(id).Clean
 	}
 	description := fmt.Sprintf("the backup that %s began at %s", by.Principal, time.Now().UTC().Format(time.RFC3339))
-	files := s.Catalog.HoldForBackup(description) // first, so that it has all records of the snapshot
+	files := s.Catalog.Holds.HoldForBackup(description) // first, so that it has all records of the snapshot
 	snap, err := s.snapshot(ctx, req, cleans)
 	if err == nil {
 		err = files.KeepAborted()
@@ -140,13 +140,13 @@ func (s *Service) snapshot(ctx context.Context, req *nodev1.PlanBackupRequest, c
 	snap.begin = selected[0].Position
 	snap.end = selected[0].Position
 	snap.names = map[uint64]string{}
-	s.Catalog.LearnFloors(ctx, pack.MaxWait, selected...)
+	s.Catalog.Records.LearnFloors(ctx, pack.MaxWait, selected...)
 	for _, t := range selected {
 		// Refuse instead of skipping the topic, or the backup would look complete without it.
 		if _, err := by.PermitSelected(t.Name, "backup"); err != nil {
 			return snap, err
 		}
-		lowest, err := s.Catalog.Lowest(t)
+		lowest, err := s.Catalog.Records.Lowest(t)
 		if err := cmp.Or(err, checkVersion(&t, req), ctx.Err()); err != nil {
 			return snap, err
 		}
@@ -166,7 +166,7 @@ func (s *Service) snapshot(ctx context.Context, req *nodev1.PlanBackupRequest, c
 		// An older program can save only the doubts of a topic with keys, and not which of them concern deleted keys.
 		savesAllDoubts := req.GetExportVersion() >= export.VersionOf(entry.CheckedCutExtension)
 		if savesAllDoubts || t.HasKeys() {
-			doubtful, err := s.Catalog.DoubtfulBefore(t)
+			doubtful, err := s.Catalog.Keys.DoubtfulBefore(t)
 			if err != nil {
 				return snap, err
 			}

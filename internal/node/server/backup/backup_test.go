@@ -29,21 +29,21 @@ func TestHoldsAreLimitedAndExpire(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c, x := catalog.New(nil), new(holds)
 		count := func() int {
-			_, all := c.Holds()
+			_, all := c.Holds.List()
 			return len(all)
 		}
 		var all []*hold
 		for range maxHolds {
-			all = append(all, x.add(c.Hold(), nil))
+			all = append(all, x.add(c.Holds.Hold(), nil))
 		}
-		require.Nil(t, x.add(c.Hold(), nil), "no running backup loses its hold")
+		require.Nil(t, x.add(c.Holds.Hold(), nil), "no running backup loses its hold")
 		time.Sleep(2 * holdTimeout)
 		require.Equal(t, maxHolds, count())
 
 		for _, i := range []int{3, 1, 2} {
 			x.leave(all[i], false)
 		}
-		require.NotNil(t, x.add(c.Hold(), nil))
+		require.NotNil(t, x.add(c.Holds.Hold(), nil))
 		require.True(t, all[3].HasEnded())
 		time.Sleep(holdTimeout - time.Second)
 		require.Same(t, all[1], x.join(all[1].id))

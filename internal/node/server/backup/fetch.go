@@ -268,7 +268,7 @@ func (b *backupStream) readAll(ctx context.Context, resp *nodev1.FetchBackupResp
 		if err := b.memory.Wait(ctx, cost); err != nil {
 			return err
 		}
-		b.scanner = b.s.Catalog.Scan(files, b.position, wants)
+		b.scanner = b.s.Catalog.Records.Scan(files, b.position, wants)
 		b.reservedAt = time.Now()
 	}
 	err := b.scan(resp)
@@ -276,12 +276,12 @@ func (b *backupStream) readAll(ctx context.Context, resp *nodev1.FetchBackupResp
 		// No node fetches or repairs a held file once it is replaced, but its replacement may do.
 		err = nil
 		if len(resp.Batches) == 0 {
-			b.scanner = b.s.Catalog.Scan(nil, b.position, wants)
+			b.scanner = b.s.Catalog.Records.Scan(nil, b.position, wants)
 			// The current files may be compacted beyond the plan, so passGap must check each hole from now on.
 			b.isUnheld = true
 			err = b.scan(resp)
 		}
-		b.scanner = b.s.Catalog.Scan(files, b.position, wants)
+		b.scanner = b.s.Catalog.Records.Scan(files, b.position, wants)
 	}
 	return err
 }
@@ -354,7 +354,7 @@ func (b *backupStream) isCompactedWithinPlan(id uint64) bool {
 	if err != nil || uint64(now.Through) > want.GetThrough() || uint64(now.Horizon) > max(want.GetHorizon(), want.GetFirst()) {
 		return false
 	}
-	lowest, err := b.s.Catalog.Lowest(t)
+	lowest, err := b.s.Catalog.Records.Lowest(t)
 	return err == nil && uint64(lowest) <= want.GetFirst()
 }
 
@@ -368,8 +368,8 @@ func (b *backupStream) explainGap(id uint64) error {
 	if err != nil {
 		return err
 	}
-	if lowest, err := b.s.Catalog.Lowest(t); err != nil || want.GetFirst() < uint64(lowest) || t.AllowsHoles() {
-		return b.s.Catalog.OutOfRange(t, record.Offset(want.GetFirst()))
+	if lowest, err := b.s.Catalog.Records.Lowest(t); err != nil || want.GetFirst() < uint64(lowest) || t.AllowsHoles() {
+		return b.s.Catalog.Records.OutOfRange(t, record.Offset(want.GetFirst()))
 	}
 	return apierr.Invalid{Field: "plan", Why: "it has offsets that do not lie between its positions"}
 }

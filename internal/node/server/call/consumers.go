@@ -34,7 +34,7 @@ func (g *Guard) unhashedName(c record.Consumer) string {
 	if !c.IsRedrive() || strings.HasPrefix(c.Name, prefix) {
 		return c.Name
 	}
-	for _, q := range g.catalog.QueuesOf(strings.TrimSuffix(c.Topic, record.DeadSuffix)) {
+	for _, q := range g.catalog.Consumers.QueuesOf(strings.TrimSuffix(c.Topic, record.DeadSuffix)) {
 		if record.RedriveCursor(q.Name) == c.Name {
 			return prefix + q.Name
 		}

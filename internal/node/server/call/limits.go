@@ -75,7 +75,7 @@ func (e Errors) explainFull(topic string) string {
 	var most uint64
 	rows, _ := e.Catalog.Select(topic) // a write to a bare name can fail in any partition
 	for _, row := range rows {
-		for _, q := range e.Catalog.QueuesOf(row.Name) {
+		for _, q := range e.Catalog.Consumers.QueuesOf(row.Name) {
 			if _, n := q.Unfinished(0, row.Next); largest == nil || n > most {
 				largest, most = q, n
 			}
@@ -84,7 +84,7 @@ func (e Errors) explainFull(topic string) string {
 	if largest == nil {
 		return full + ", since all its records wait for a first queue; start a worker, " + remedy + ", or trim jobs that need never run"
 	}
-	lag, _ := e.Catalog.Lag(largest, time.Now()) // the refusal stands without the age
+	lag, _ := e.Catalog.Consumers.Lag(largest, time.Now()) // the refusal stands without the age
 	return fmt.Sprintf("%s. Queue %q has %d, and the oldest has waited for %s; add workers, %s, or purge jobs that need never run",
 		full, largest.Name, most, syntax.Duration(lag.Age.Round(time.Second)), remedy)
 }
@@ -100,7 +100,7 @@ func (e Errors) explainShare(k catalog.Kind) string {
 }
 
 func (e Errors) explainJobs() string {
-	u := e.Catalog.JobUsage()
+	u := e.Catalog.Consumers.JobUsage()
 	largest := u.LargestUser()
 	if u.ByLargest > u.Dead && (e.canSee == nil || !e.canSee(u.Largest.Topic)) {
 		// The queue's name would reveal a topic on which the caller has no permission.

@@ -217,7 +217,7 @@ func (s *Status) wireBounds(positions bool) (lowest, next uint64) {
 	if err != nil {
 		return 0, 0
 	}
-	first, _ := s.Catalog.EstimateLowest(t)
+	first, _ := s.Catalog.Records.EstimateLowest(t)
 	return uint64(first), uint64(t.Next)
 }
 

@@ -30,7 +30,7 @@ func (c *groupCall) auditDeletion(rows []string) {
 // what consumers do all the time, so it gets no line, as for native cursors.
 func (c *groupCall) auditRewinds(offsets []entry.GroupOffset) {
 	for _, o := range offsets {
-		cursor := c.Catalog.Cursor(o.Topic, c.name)
+		cursor := c.Catalog.Consumers.Cursor(o.Topic, c.name)
 		if cursor != nil && max(o.Offset, 0) < int64(cursor.Next) {
 			c.by.AuditConsumer(cursor.Consumer, "offset", o.Offset, "from", uint64(cursor.Next))
 		}

@@ -76,7 +76,7 @@ func (c *groupCall) prepare(req *nodev1.CommitOffsetsRequest) (commit entry.Grou
 			mayAdopt = c.by.Grant.Can(topic, authz.ManageConsumers)
 		}
 		o := entry.GroupOffset{Topic: row, Offset: p.GetOffset(), Metadata: string(p.GetMetadata()), MayAdopt: mayAdopt}
-		cursor := c.Catalog.Cursor(row, c.name)
+		cursor := c.Catalog.Consumers.Cursor(row, c.name)
 		o.FreeEpoch, err = c.freeEpoch(cursor)
 		if err != nil {
 			return commit, nil, err

@@ -38,7 +38,7 @@ func (c *groupCall) deleteGroup(ctx context.Context) error {
 	if g.MemberCount > 0 {
 		return notEmpty(&g)
 	}
-	kafkas, native := c.Catalog.CursorsByOwner(c.name)
+	kafkas, native := c.Catalog.Consumers.CursorsByOwner(c.name)
 	// Where the group has committed to a native cursor, a new member would resume there although the group was deleted.
 	obstacles := slices.DeleteFunc(slices.Clone(native), func(k *machine.Consumer) bool { return !catalog.IsCommit(k) })
 	if !g.HasRow && len(kafkas) == 0 {
@@ -84,7 +84,7 @@ func (c *groupCall) deleteOffsets(ctx context.Context, partitions []*nodev1.Grou
 			return err
 		}
 	}
-	kafkas, native := c.Catalog.CursorsByOwner(c.name)
+	kafkas, native := c.Catalog.Consumers.CursorsByOwner(c.name)
 	inUse := c.nativeUses(kafkas, native)
 	isSubscribed := c.subscriptionsOf(g.Members)
 	d := entry.GroupDeletion{Name: c.name, Version: g.Version}
@@ -142,7 +142,7 @@ func (c *groupCall) confirmedGroup(ctx context.Context) (catalog.KafkaGroup, err
 	if err := c.Progress.ConfirmLeader(ctx); err != nil {
 		return catalog.KafkaGroup{}, err
 	}
-	g, exists, err := c.Catalog.Group(c.name)
+	g, exists, err := c.Catalog.Consumers.Group(c.name)
 	if err == nil && !exists {
 		err = kafkaerr.New(kerr.GroupIDNotFound, "the group does not exist")
 	}

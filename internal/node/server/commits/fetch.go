@@ -39,7 +39,7 @@ func (svc *Service) FetchOffsets(ctx context.Context, req *nodev1.FetchOffsetsRe
 	if req.GetRequireStable() && !svc.Replica.ReadState(func(m *machine.Machine) { p.pending = m.PendingPartitions(c.name) }) {
 		return nil, catalog.ErrRestoring
 	}
-	cursors := svc.Catalog.CursorsNamed(c.name)
+	cursors := svc.Catalog.Consumers.CursorsNamed(c.name)
 	if req.GetAll() {
 		c.fetchAll(&p, cursors, req.GetAfter())
 	} else {
@@ -51,7 +51,7 @@ func (svc *Service) FetchOffsets(ctx context.Context, req *nodev1.FetchOffsetsRe
 // checkMember keeps a removed member of a group of the type consumer from starting to read. Unlike Kafka it ignores the
 // epoch, which a concurrent heartbeat may raise: some clients would then give up all their partitions.
 func (c *groupCall) checkMember(id string) error {
-	g, _, err := c.Catalog.Group(c.name)
+	g, _, err := c.Catalog.Consumers.Group(c.name)
 	if g.Type == entry.ConsumerGroup && !slices.ContainsFunc(g.Members, func(m entry.Member) bool { return m.ID == id }) {
 		return kafkaerr.New(kerr.UnknownMemberID, "the group has no member %.100q; join it again", id)
 	}

@@ -99,7 +99,7 @@ func (c *groupCall) planReset(ctx context.Context, asked string) ([]*move, error
 	if err := c.Progress.ConfirmLeader(ctx); err != nil {
 		return nil, err
 	}
-	g, _, err := c.Catalog.Group(c.name)
+	g, _, err := c.Catalog.Consumers.Group(c.name)
 	if err != nil {
 		return nil, err
 	}
@@ -142,7 +142,7 @@ func (c *groupCall) planReset(ctx context.Context, asked string) ([]*move, error
 
 // committedTopics returns the sorted bare names of the topics in which the group has committed.
 func (c *groupCall) committedTopics() (topics []string) {
-	for _, cursor := range c.Catalog.CursorsNamed(c.name) {
+	for _, cursor := range c.Catalog.Consumers.CursorsNamed(c.name) {
 		if catalog.IsCommit(cursor) {
 			topics = append(topics, record.BaseTopic(cursor.Topic))
 		}
@@ -181,7 +181,7 @@ func (c *groupCall) planMove(t *catalog.Topic) (*move, error) {
 	if t.IsCopy() {
 		return nil, copyRefusal(t.Name)
 	}
-	m := &move{row: t.Name, cursor: c.Catalog.Cursor(t.Name, c.name), next: uint64(t.Next)}
+	m := &move{row: t.Name, cursor: c.Catalog.Consumers.Cursor(t.Name, c.name), next: uint64(t.Next)}
 	if m.cursor == nil {
 		return m, nil
 	}

@@ -99,7 +99,7 @@ type consumerState struct {
 
 // stateOf returns c with its current activity and lag. If it returns an error, the lag or the age of the lag is 0.
 func (s *Service) stateOf(c *machine.Consumer, shownTopic string, now time.Time) (consumerState, error) {
-	lag, err := s.Catalog.Lag(c, now)
+	lag, err := s.Catalog.Consumers.Lag(c, now)
 	return consumerState{c, s.Replica.Consumers().Activity(c), lag, shownTopic, nil}, err
 }
 
@@ -222,9 +222,9 @@ func (s *Service) candidates(req *logv1.ListConsumersRequest, queues bool) iter.
 	pageStart := record.Consumer{Topic: cmp.Or(afterRow, row), Name: req.GetAfterName() + "\x00", Queue: queues}
 	from := func(row, name string) iter.Seq[*machine.Consumer] {
 		if first := (record.Consumer{Topic: row, Name: name, Queue: queues}); first.CompareListed(pageStart) > 0 {
-			return s.Catalog.ConsumersFrom(first)
+			return s.Catalog.Consumers.From(first)
 		}
-		return s.Catalog.ConsumersFrom(pageStart)
+		return s.Catalog.Consumers.From(pageStart)
 	}
 	if row == "" {
 		return from("", "")

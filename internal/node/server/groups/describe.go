@@ -46,7 +46,7 @@ func (svc *Service) describe(ctx context.Context, id []byte, wanted entry.GroupT
 	if err != nil {
 		return &nodev1.DescribeGroupsResponse_Group{Error: kafkaerr.Group.ToProto(err)}, nil
 	}
-	g, exists, err := svc.Catalog.Group(name)
+	g, exists, err := svc.Catalog.Consumers.Group(name)
 	if err != nil {
 		return nil, err
 	}
@@ -81,7 +81,7 @@ func (svc *Service) ListGroups(ctx context.Context, req *nodev1.ListGroupsReques
 	by := call.CallerOf(ctx)
 	resp := &nodev1.ListGroupsResponse{}
 	size := 0
-	for g := range svc.Catalog.GroupsFrom(req.GetPage()) {
+	for g := range svc.Catalog.Consumers.GroupsFrom(req.GetPage()) {
 		id := record.GroupOfCursor(g.Name)
 		if !by.CanUseGroup(id) {
 			continue

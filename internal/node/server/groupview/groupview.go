@@ -39,7 +39,7 @@ func (s *Service) List(ctx context.Context, req *logv1.ListGroupsRequest) (*logv
 	topics := newScope(s.Catalog, by, topic)
 	search := record.SearchNames(req.GetContains())
 	resp := new(logv1.ListGroupsResponse)
-	for g := range s.Catalog.GroupsFrom(req.GetAfter() + "\x00") {
+	for g := range s.Catalog.Consumers.GroupsFrom(req.GetAfter() + "\x00") {
 		if err := ctx.Err(); err != nil { // with a large access policy, checking each name may be slow
 			return nil, err
 		}
@@ -47,7 +47,7 @@ func (s *Service) List(ctx context.Context, req *logv1.ListGroupsRequest) (*logv
 		if !search.Matches(id, g.Name) || !by.CanUseGroup(id) {
 			continue
 		}
-		cursors := s.Catalog.CursorsNamed(g.Name)
+		cursors := s.Catalog.Consumers.CursorsNamed(g.Name)
 		if !isKafkas(g, cursors) {
 			continue
 		}
@@ -105,11 +105,11 @@ func (s *Service) find(ctx context.Context, by call.Caller, given string) (none 
 		return none, nil, err
 	}
 	for _, name := range permitted {
-		g, exists, err := s.Catalog.Group(name)
+		g, exists, err := s.Catalog.Consumers.Group(name)
 		if err != nil {
 			return none, nil, err
 		}
-		if cursors := s.Catalog.CursorsNamed(name); exists && isKafkas(g, cursors) {
+		if cursors := s.Catalog.Consumers.CursorsNamed(name); exists && isKafkas(g, cursors) {
 			// CanUseGroup reports no rule that is missing under consumer_names = "warn".
 			_, _, err := by.PermitGroup([]byte(record.GroupOfCursor(name)))
 			return g, cursors, err
@@ -133,7 +133,7 @@ func (s *Service) page(read readings, req *logv1.DescribeGroupRequest) (page []*
 		described := &logv1.GroupPartition{Topic: p.topic, Partition: uint32(p.number), Next: uint64(r.next), Lag: r.lag, MemberId: r.memberID}
 		if r.cursor != nil {
 			described.Committed = new(uint64(r.cursor.Next))
-			lag, _ := s.Catalog.Lag(r.cursor, now) // no age if retention has just removed the record
+			lag, _ := s.Catalog.Consumers.Lag(r.cursor, now) // no age if retention has just removed the record
 			described.LagMs = uint64(lag.Age.Milliseconds())
 		}
 		page = append(page, described)

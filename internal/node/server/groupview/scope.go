@@ -71,7 +71,7 @@ func (s *scope) find(p partition) *span {
 		return nil
 	}
 	if s.covers(p) {
-		lowest, _ := s.catalog.EstimateLowest(t) // zero if the index is corrupt, which has an alarm of its own
+		lowest, _ := s.catalog.Records.EstimateLowest(t) // zero if the index is corrupt, which has an alarm of its own
 		found = &span{lowest, t.Next}
 	}
 	s.spans[p] = found

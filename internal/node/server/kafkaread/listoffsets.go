@@ -112,7 +112,7 @@ func (l *listing) find(ctx context.Context, named *namedTopic, req *nodev1.ListO
 	case req.GetTimestamp() == wantsLastTiered, req.GetTimestamp() == wantsNextToUpload:
 		return found, nil
 	case req.GetTimestamp() == wantsLowest, req.GetTimestamp() == wantsLowestLocal:
-		start, err := l.reportStart(t.NoWait(), l.catalog.Lowest)
+		start, err := l.reportStart(t.NoWait(), l.catalog.Records.Lowest)
 		found.Offset = int64(start)
 		return found, err
 	}
@@ -140,7 +140,7 @@ func (l *listing) reportStart(t catalog.Topic, lowest func(catalog.Topic) (recor
 	case err != nil:
 		return 0, err
 	case start > t.Floor:
-		return l.catalog.OffsetFrom(t, min(start, t.StablePosition())) // no floor passes an open record
+		return l.catalog.Records.OffsetFrom(t, min(start, t.StablePosition())) // no floor passes an open record
 	}
 	return lowest(t)
 }
@@ -163,7 +163,7 @@ func (s *search) run() error {
 		from := record.Offset(s.found.SearchedBelow)
 		// No record has a time beyond what nanoseconds can express.
 		unixNano := min(s.threshold(from), math.MaxInt64/int64(time.Millisecond)) * int64(time.Millisecond)
-		from, err := s.catalog.SkipOlder(s.topic, from, unixNano)
+		from, err := s.catalog.Records.SkipOlder(s.topic, from, unixNano)
 		if err != nil || from >= s.topic.ReadEnd() {
 			return err
 		}
@@ -181,13 +181,13 @@ func (s *search) run() error {
 
 // begin prepares the first call of a search.
 func (s *search) begin() error {
-	start, err := s.reportStart(s.topic, s.catalog.EstimateLowest)
+	start, err := s.reportStart(s.topic, s.catalog.Records.EstimateLowest)
 	if err != nil {
 		return err
 	}
 	if s.wanted == wantsHighest {
 		// Timestamps mostly rise, so without a good candidate the search could skip nothing.
-		from, to, err := s.catalog.LatestChunk(s.topic)
+		from, to, err := s.catalog.Records.LatestChunk(s.topic)
 		from = max(from, start)
 		for err == nil && from < to {
 			from, err = s.scan(from)

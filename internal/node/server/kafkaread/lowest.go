@@ -30,7 +30,7 @@ func (l *lowestOffsets) of(c *catalog.Catalog, t *catalog.Topic) record.Offset {
 	if ok && known.floor == t.Floor {
 		return known.offset
 	}
-	offset, err := c.EstimateLowest(*t)
+	offset, err := c.Records.EstimateLowest(*t)
 	if err != nil {
 		return 0 // corruption at the beginning does not stop a reader elsewhere
 	}

@@ -82,7 +82,7 @@ func (s *Service) describe(ctx context.Context, req *nodev1.DescribeRequest, res
 	if err != nil {
 		return err
 	}
-	s.Catalog.LearnFloors(ctx, pack.MaxWait, state.Topics...)
+	s.Catalog.Records.LearnFloors(ctx, pack.MaxWait, state.Topics...)
 	for _, t := range state.Topics {
 		if err := cmp.Or(permitMatch(call.CallerOf(ctx), t.Name), w.Err(), ctx.Err()); err != nil {
 			return err
@@ -188,9 +188,9 @@ func overwrite[K comparable](dst, src map[K]uint64) {
 
 func (s *Service) describeTopic(t catalog.Topic, req *nodev1.DescribeRequest, links []machine.Link) (*nodev1.MirrorTopic, error) {
 	copied := record.Offset(req.GetCopied()[t.ID])
-	lowest, err := s.Catalog.Lowest(t)
+	lowest, err := s.Catalog.Records.Lowest(t)
 	if e := pack.InBucket(err); e != nil && !t.Config.KeepUnfinished && copied >= e.Chunk.Next { // the mirror then only reports it
-		lowest, err = s.Catalog.EstimateLowest(t)
+		lowest, err = s.Catalog.Records.EstimateLowest(t)
 	}
 	if err != nil {
 		return nil, err
@@ -210,7 +210,7 @@ func (s *Service) describeTopic(t catalog.Topic, req *nodev1.DescribeRequest, li
 		d.FirstPin = new(uint64(t.Pins.From))
 		d.Filling = t.Pins.IsFilling
 	}
-	doubtful, err := s.Catalog.DoubtfulBefore(t)
+	doubtful, err := s.Catalog.Keys.DoubtfulBefore(t)
 	if err != nil {
 		return nil, err
 	}
@@ -227,7 +227,7 @@ func (s *Service) describeTopic(t catalog.Topic, req *nodev1.DescribeRequest, li
 		d.Compaction.MinHorizon = uint64(now.MinHorizon)
 		d.Compaction.ErasedEnd = uint64(now.ErasedEnd)
 	}
-	appended := s.Catalog.TimeIfEvicted(t, max(copied, lowest))
+	appended := s.Catalog.Records.TimeIfEvicted(t, max(copied, lowest))
 	holeEnd := record.Offset(0)
 	if appended == 0 {
 		appended, holeEnd = s.appendedAt(t.NoWait(), lowest, max(copied, lowest))
@@ -264,7 +264,7 @@ func (s *Service) appendedAt(t catalog.Topic, lowest, offset record.Offset) (_ i
 		return 0, 0
 	}
 	if t.AllowsHoles() {
-		switch found, _ := s.Catalog.Read(t.WithOpen(), offset, 0, func(n int) []byte { return make([]byte, n) }); {
+		switch found, _ := s.Catalog.Records.Read(t.WithOpen(), offset, 0, func(n int) []byte { return make([]byte, n) }); {
 		case len(found) == 0:
 			return 0, 0
 		case found[0].IsHole(): // its time is made up
@@ -273,7 +273,7 @@ func (s *Service) appendedAt(t catalog.Topic, lowest, offset record.Offset) (_ i
 			return found[0].Timestamp, 0
 		}
 	}
-	if _, appended, err := s.Catalog.Locate(t, offset); err == nil { // retention may just have deleted the record
+	if _, appended, err := s.Catalog.Records.Locate(t, offset); err == nil { // retention may just have deleted the record
 		return appended, 0
 	}
 	return 0, 0

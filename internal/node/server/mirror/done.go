@@ -40,7 +40,7 @@ func (d *doneReader) describe(ctx context.Context, b *nodev1.MirrorBatch, stored
 	if err := permitMatch(d.by, done.Topic); err != nil {
 		return err
 	}
-	t, c, err := d.catalog.Input(ctx, done.Consumer, stored.Index)
+	t, c, err := d.catalog.Consumers.Input(ctx, done.Consumer, stored.Index)
 	hasGeneration := c != nil && c.Run.ID != 0
 	isInGeneration := hasGeneration && c.Run.ID == done.Epoch
 	isCurrent := isInGeneration || c != nil && c.Epoch == done.Epoch
@@ -70,7 +70,7 @@ func (d *doneReader) describe(ctx context.Context, b *nodev1.MirrorBatch, stored
 
 // inputID returns the id of t, or 0 if a done at that position was for an earlier topic of its name. An input precedes its done.
 func (d *doneReader) inputID(t catalog.Topic, done *record.Mark, position record.Position) (uint64, error) {
-	end, err := d.catalog.OffsetFrom(t, position)
+	end, err := d.catalog.Records.OffsetFrom(t, position)
 	if err != nil {
 		return 0, err
 	}

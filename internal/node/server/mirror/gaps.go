@@ -50,9 +50,9 @@ func (r *mirrorStream) checkGaps(resp *nodev1.ReadResponse, since record.Positio
 		if w.gaps != nodev1.GapRule_GAP_RULE_UNSPECIFIED || w.next >= t.Next || max(t.Floor, v.Lowest) <= since {
 			continue
 		}
-		if lowest, err := r.s.Catalog.ReadableFrom(t, w.next); err != nil || w.next < lowest {
+		if lowest, err := r.s.Catalog.Records.ReadableFrom(t, w.next); err != nil || w.next < lowest {
 			// If the stream continued, the target would no longer have a prefix of the source's log (R5).
-			return r.s.Catalog.OutOfRange(t, w.next)
+			return r.s.Catalog.Records.OutOfRange(t, w.next)
 		}
 	}
 	r.checked = v
@@ -65,7 +65,7 @@ func (r *mirrorStream) followFloor(id uint64, w *wantedTopic) error {
 	if err != nil || t.ID == 0 {
 		return err
 	}
-	lowest, err := r.s.Catalog.Lowest(t.WithPins())
+	lowest, err := r.s.Catalog.Records.Lowest(t.WithPins())
 	w.next = max(w.next, lowest)
 	return err
 }
@@ -156,7 +156,7 @@ func (r *mirrorStream) addHole(resp *nodev1.ReadResponse, to record.Offset, next
 	if err != nil {
 		return err
 	}
-	lowest, err := r.s.Catalog.Lowest(t)
+	lowest, err := r.s.Catalog.Records.Lowest(t)
 	switch isFill := w.gaps == nodev1.GapRule_GAP_RULE_HOLES; {
 	case err != nil:
 		return err

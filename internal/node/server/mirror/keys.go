@@ -45,7 +45,7 @@ func (r *mirrorStream) checkCompaction(resp *nodev1.ReadResponse, t *catalog.Top
 }
 
 func (r *mirrorStream) refuseKeys(t *catalog.Topic, w *wantedTopic) error {
-	return cmp.Or(r.refuseOldTarget(t), r.s.Catalog.OutOfRange(*t, w.next))
+	return cmp.Or(r.refuseOldTarget(t), r.s.Catalog.Records.OutOfRange(*t, w.next))
 }
 
 // checkClean refuses a batch that was read for another copy of its topic. A second mirror may have begun the copy later.

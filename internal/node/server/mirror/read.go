@@ -84,7 +84,7 @@ func (s *Service) Read(req *nodev1.ReadRequest, rest pages.Source[nodev1.ReadReq
 		if err := r.openFills(ctx); err != nil {
 			return err
 		}
-		r.scanner = s.Catalog.Scan(nil, r.position, r.wants)
+		r.scanner = s.Catalog.Records.Scan(nil, r.position, r.wants)
 		for {
 			if err := r.send(ctx, snd); err != nil {
 				return err
@@ -145,7 +145,7 @@ func (r *mirrorStream) rewind(t catalog.Topic, offset record.Offset) error {
 	if offset >= t.Next {
 		return nil
 	}
-	position, _, err := r.s.Catalog.Locate(t, offset)
+	position, _, err := r.s.Catalog.Records.Locate(t, offset)
 	if errors.As(err, new(*commitlog.OutOfRangeError)) && r.wanted[t.ID].gaps != nodev1.GapRule_GAP_RULE_UNSPECIFIED {
 		position = t.Floor
 		err = nil

@@ -53,7 +53,7 @@ func (r *mirrorStream) await(a *nodev1.AwaitedTransaction) error {
 	}
 	r.awaited.byName[name] = &awaitedOutcome{hadEnded: !isOpen}
 	r.awaited.mayHaveLost = true
-	position, _, err := r.s.Catalog.Locate(t, record.Offset(a.GetTransaction().GetFirstOffset()))
+	position, _, err := r.s.Catalog.Records.Locate(t, record.Offset(a.GetTransaction().GetFirstOffset()))
 	if errors.As(err, new(*commitlog.OutOfRangeError)) { // retention has deleted the record, but perhaps not the outcome
 		position = r.firstOutcome()
 		err = nil

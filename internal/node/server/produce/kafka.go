@@ -87,6 +87,6 @@ func (s *Service) appendTimeOf(partition string, p replica.PartResult) int64 {
 	if err != nil {
 		return 0
 	}
-	_, appended, _ := s.Catalog.Locate(t.NoWait(), p.Offset)
+	_, appended, _ := s.Catalog.Records.Locate(t.NoWait(), p.Offset)
 	return appended
 }

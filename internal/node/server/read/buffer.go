@@ -116,5 +116,5 @@ func volumeOf(pieces []catalog.Piece) (v volume) {
 // Read returns batches of t, starting exactly at the given offset. Their total size stays within the limit, unless the
 // first batch alone is larger. Their records may point into the memory of r.
 func (r *Buffer) Read(from *catalog.Catalog, t catalog.Topic, off record.Offset, limit int) ([]record.Batch, error) {
-	return from.ReadFrom(t, off, limit, r.Get)
+	return from.Records.ReadFrom(t, off, limit, r.Get)
 }

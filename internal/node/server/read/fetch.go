@@ -168,7 +168,7 @@ func (f *fetchCall) response(batches []record.Batch) [][]byte {
 	if f.named {
 		return record.TopicFetchResponse(batches, next, f.topic.ID, f.cluster)
 	}
-	lowest, _ := f.s.Catalog.EstimateLowest(f.topic) // corruption at the beginning does not stop a reader elsewhere
+	lowest, _ := f.s.Catalog.Records.EstimateLowest(f.topic) // corruption at the beginning does not stop a reader elsewhere
 	return record.FetchResponse(batches, next, lowest, f.cluster)
 }
 
@@ -249,7 +249,7 @@ func (s *Service) sendFetched(ctx context.Context, snd *call.Sender, f *fetchCal
 // topic or a cursor.
 func (s *Service) refusePartialBackup() error {
 	topics, err := s.Catalog.List()
-	if len(topics) > 1 || len(s.Catalog.Consumers()) > 0 {
+	if len(topics) > 1 || len(s.Catalog.Consumers.List()) > 0 {
 		return apierr.Failed{Why: `the cluster has named topics or cursors, and this backup would have only the records of "default": use a logd of the nodes' version`}
 	}
 	return err

@@ -43,8 +43,8 @@ func parseGet(k *keyCall, in *call.Frame) error {
 	}
 	k.isOneRecord = true
 	q := catalog.KeyQuery{Key: req.GetKey(), OnlyNewest: true, ScanBefore: record.Offset(req.GetScanBefore()), Patience: pack.NoWait}
-	k.readPage = func() (catalog.KeyPage, error) { return k.s.Catalog.ReadOrScanKey(k.id, q) }
-	k.readWhole = func() (catalog.KeyPage, error) { return k.s.Catalog.ReadOrScanKeyOfAll(k.id, q) }
+	k.readPage = func() (catalog.KeyPage, error) { return k.s.Catalog.Keys.ReadOrScanKey(k.id, q) }
+	k.readWhole = func() (catalog.KeyPage, error) { return k.s.Catalog.Keys.ReadOrScanKeyOfAll(k.id, q) }
 	k.encode = func() ([]byte, error) {
 		if len(k.page.Records) == 0 && k.page.ScanBefore == 0 {
 			return nil, nil
@@ -74,8 +74,8 @@ func parseGetMany(k *keyCall, in *call.Frame) error {
 			return apierr.Invalid{Field: fmt.Sprintf("keys[%d]", i), Why: "it is empty; a key has at least one byte"}
 		}
 	}
-	k.readPage = func() (catalog.KeyPage, error) { return k.s.Catalog.ReadNewest(k.id, keys, keyPageBytes) }
-	k.readWhole = func() (catalog.KeyPage, error) { return k.s.Catalog.ReadNewestOfAll(k.id, keys, keyPageBytes) }
+	k.readPage = func() (catalog.KeyPage, error) { return k.s.Catalog.Keys.ReadNewest(k.id, keys, keyPageBytes) }
+	k.readWhole = func() (catalog.KeyPage, error) { return k.s.Catalog.Keys.ReadNewestOfAll(k.id, keys, keyPageBytes) }
 	k.encode = k.encodeResults
 	k.needsKeys = true
 	return nil
@@ -122,7 +122,7 @@ func parseRead(k *keyCall, in *call.Frame) error {
 	k.readPage = func() (catalog.KeyPage, error) {
 		q := historyQuery(req)
 		q.AwaitsBelow = k.awaitsBelow
-		return k.s.Catalog.ReadOrScanKey(k.id, q)
+		return k.s.Catalog.Keys.ReadOrScanKey(k.id, q)
 	}
 	k.encode = k.encodeHistory
 	return record.CheckKey(req.GetKey())
@@ -144,7 +144,7 @@ func parseReadRange(k *keyCall, in *call.Frame) error {
 		if req.GetStrict() {
 			return k.readStrictly(q, record.CleanSince(req.CleanOffset))
 		}
-		return k.s.Catalog.ReadOrScanKeyRange(k.id, q)
+		return k.s.Catalog.Keys.ReadOrScanKeyRange(k.id, q)
 	}
 	k.encode = k.encodeHistory
 	return record.CheckKey(q.Key)
@@ -153,22 +153,22 @@ func parseReadRange(k *keyCall, in *call.Frame) error {
 // readStrictly reads a page from the index, and fails where a stream of the range would.
 func (k *keyCall) readStrictly(q catalog.KeyRange, clean record.CleanOffset) (page catalog.KeyPage, err error) {
 	topics := k.s.Catalog
-	state := topics.WithCleanState(&k.topic, func() { page, err = topics.ReadKeyRange(k.id, q) })
+	state := topics.Records.WithCleanState(&k.topic, func() { page, err = topics.Keys.ReadKeyRange(k.id, q) })
 	if err != nil {
 		return page, err
 	}
 	k.pageClean = state.Clean
 	t := page.Topic.NoWait()
 	if end := max(k.until, q.From); end > t.Next {
-		return page, topics.OutOfRange(t, end)
+		return page, topics.Records.OutOfRange(t, end)
 	}
 	if reachesFrom := !q.NewestFirst || !page.More; reachesFrom {
-		lowest, err := topics.ReadableFrom(t, q.From)
+		lowest, err := topics.Records.ReadableFrom(t, q.From)
 		if err != nil {
 			return page, err
 		}
 		if lowest > q.From {
-			return page, topics.OutOfRange(t, q.From)
+			return page, topics.Records.OutOfRange(t, q.From)
 		}
 	}
 	// Newest first, a tombstone comes before the records that it deletes, so none can be missed (K2).

@@ -80,9 +80,9 @@ func (s *Service) offsets(ctx context.Context, q *readCall, unixNano *int64) (*l
 		return pack.Await(ctx, q.bucketWait(), func() (record.Offset, error) { return awaitPack(ctx, q, read) })
 	}
 	lowest, err := await(func() (record.Offset, error) {
-		lowest, err := s.Catalog.Lowest(q.topic.NoWait())
+		lowest, err := s.Catalog.Records.Lowest(q.topic.NoWait())
 		if e := pack.InBucket(err); e != nil && (e.Cause != nil || e.Silence >= maxSilence) {
-			return s.Catalog.EstimateLowest(q.topic)
+			return s.Catalog.Records.EstimateLowest(q.topic)
 		}
 		return lowest, err
 	})
@@ -94,7 +94,7 @@ func (s *Service) offsets(ctx context.Context, q *readCall, unixNano *int64) (*l
 		resp.Stable = new(uint64(q.topic.ReadEnd()))
 	}
 	if unixNano != nil {
-		at, err := await(func() (record.Offset, error) { return s.Catalog.OffsetAt(q.topic.NoWait(), *unixNano) })
+		at, err := await(func() (record.Offset, error) { return s.Catalog.Records.OffsetAt(q.topic.NoWait(), *unixNano) })
 		if err != nil {
 			return nil, err
 		}

@@ -277,7 +277,7 @@ func (q *readCall) checkPastEnd(ctx context.Context, off record.Offset) error {
 		// OUT_OF_RANGE would tell the caller that a record does not exist, although the cluster may have it.
 		return q.s.Progress.BehindError()
 	}
-	return q.s.Catalog.OutOfRange(q.topic, off)
+	return q.s.Catalog.Records.OutOfRange(q.topic, off)
 }
 
 // awaitRecord waits, within the time limit, until a unary read can read q.offset. If leaderWaits is false, a leader
@@ -363,8 +363,8 @@ func awaitForProxy[T []byte | *call.Frame](ctx context.Context, q *readCall, rea
 
 // read returns records from q.offset on. It does not wait for the bucket, since r holds memory.
 func (q *readCall) read(r *Buffer, limit int, frames catalog.FrameLimit) (pieces []catalog.Piece, state record.CleanState, err error) {
-	state = q.s.Catalog.WithCleanState(&q.topic, func() {
-		pieces, err = q.s.Catalog.ReadPieces(q.topic.NoWait(), q.offset, limit, frames, r.Get)
+	state = q.s.Catalog.Records.WithCleanState(&q.topic, func() {
+		pieces, err = q.s.Catalog.Records.ReadPieces(q.topic.NoWait(), q.offset, limit, frames, r.Get)
 	})
 	if err == nil {
 		// If the topic has grown, these records may be later than those of their keys in a new partition.

@@ -83,7 +83,7 @@ func (w *wholeStream) run(ctx context.Context) error {
 func (w *wholeStream) hasEnd() bool { return w.query.Backward || w.query.Until != nil }
 
 func (w *wholeStream) newReader() (err error) {
-	w.reader, err = w.s.Catalog.NewReader(w.query)
+	w.reader, err = w.s.Catalog.Records.NewReader(w.query)
 	if err != nil {
 		return apierr.Invalid{Field: bookmarkField, Why: err.Error()}
 	}
@@ -175,9 +175,9 @@ func (w *wholeStream) checkFormat() error {
 
 // sendBatches sends a page, up to a value that may bring a deleted key back.
 func (w *wholeStream) sendBatches(ctx context.Context, page []catalog.PartitionBatch) error {
-	check := w.s.Catalog.CheckRevived
+	check := w.s.Catalog.Keys.CheckRevived
 	if w.query.Backward {
-		check = w.s.Catalog.CheckRevivedBackward
+		check = w.s.Catalog.Keys.CheckRevivedBackward
 	}
 	for i := range page {
 		var err error

@@ -34,7 +34,7 @@ func (s *Service) GetJobOffsets(ctx context.Context, req *logv1.TopicOffsetsRequ
 	if req.Time == nil {
 		return resp, nil
 	}
-	at, err := pack.Await(ctx, pack.MaxWait, func() (record.Offset, error) { return s.Catalog.OffsetAt(t.WithPins().NoWait(), req.GetTime()) })
+	at, err := pack.Await(ctx, pack.MaxWait, func() (record.Offset, error) { return s.Catalog.Records.OffsetAt(t.WithPins().NoWait(), req.GetTime()) })
 	if err != nil {
 		return nil, err
 	}

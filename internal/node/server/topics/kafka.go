@@ -155,7 +155,7 @@ func (k *Kafka) description(t *catalog.Topic, req *nodev1.DescribeTopicsRequest)
 		d.Sizes = make([]uint64, d.GetPartitions())
 		for i := range d.Sizes {
 			if row, err := k.Catalog.Find(record.RowName(t.Name, i)); err == nil {
-				extent, _ := k.Catalog.Extent(row) // with an error it is a rougher estimate
+				extent, _ := k.Catalog.Space.Extent(row) // with an error it is a rougher estimate
 				d.Sizes[i] = extent.Stored
 			}
 		}

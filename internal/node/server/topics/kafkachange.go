@@ -238,7 +238,7 @@ func (c *kafkaChange) trim(ctx context.Context, first *catalog.Topic, req *nodev
 	if err := c.Replica.TrimTopic(ctx, t.Name, t.ID, record.Offset(before)); err != nil {
 		return err
 	}
-	if lowest, err := c.Catalog.Lowest(t.NoWait()); err == nil { // earlier deletions may have gone further
+	if lowest, err := c.Catalog.Records.Lowest(t.NoWait()); err == nil { // earlier deletions may have gone further
 		c.resp.Offset = max(before, int64(lowest))
 	}
 	return nil

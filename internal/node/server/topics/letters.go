@@ -81,7 +81,7 @@ func (s *Service) ownLetters(name string) (catalog.OwnLetters, error) {
 	if err != nil {
 		return catalog.OwnLetters{}, err
 	}
-	return s.Catalog.OwnLettersOf(t, dead), nil
+	return s.Catalog.Records.OwnLettersOf(t, dead), nil
 }
 
 // mayHaveLetters is true in doubt, since an erasure that has taken effect must not fail.

@@ -94,7 +94,7 @@ func (s *Service) describeSelections(ctx context.Context, all ...selection) (des
 	for _, selected := range all {
 		rows = append(rows, selected.rows...)
 	}
-	s.Catalog.LearnFloors(ctx, floorWait, rows...)
+	s.Catalog.Records.LearnFloors(ctx, floorWait, rows...)
 	counts := map[string]int{} // counting the partitions of dead letters visits them all
 	for _, selected := range all {
 		sum, err := s.sumRows(ctx, selected.rows)
@@ -142,7 +142,7 @@ func (s *Service) sumRows(ctx context.Context, rows []catalog.Topic) (*logv1.Top
 func (s *Service) countConsumers(partitions []catalog.Topic) (cursors, queues uint32) {
 	isCounted := map[record.Consumer]bool{}
 	for _, t := range partitions {
-		for _, c := range s.Catalog.ConsumersOf(t.Name) {
+		for _, c := range s.Catalog.Consumers.Of(t.Name) {
 			name := record.Consumer{Name: c.Name, Queue: c.Queue}
 			switch {
 			case isCounted[name]:

@@ -57,7 +57,7 @@ func (s *Service) sumLosses(ctx context.Context, rows []catalog.Topic, next reco
 	defer cancel()
 	sum := new(logv1.TopicPreview)
 	for _, t := range rows {
-		extent, _ := s.Catalog.Extent(t) // after an error, the estimate serves
+		extent, _ := s.Catalog.Space.Extent(t) // after an error, the estimate serves
 		p := s.countLosses(ctx, t, extent.Lowest, next)
 		if p.RetainSeconds != 0 { // the age of dead letters depends on each partition's queues
 			sum.RetainSeconds = min(cmp.Or(sum.RetainSeconds, p.RetainSeconds), p.RetainSeconds)
@@ -74,7 +74,7 @@ func (s *Service) sumLosses(ctx context.Context, rows []catalog.Topic, next reco
 func (s *Service) servesQueues(name string) bool {
 	rows, _ := s.Catalog.Select(name) // a missing topic has no queues
 	return slices.ContainsFunc(rows, func(t catalog.Topic) bool {
-		return len(s.Catalog.QueuesOf(t.Name))+len(s.Catalog.QueuesOf(strings.TrimSuffix(t.Name, record.DeadSuffix))) > 0
+		return len(s.Catalog.Consumers.QueuesOf(t.Name))+len(s.Catalog.Consumers.QueuesOf(strings.TrimSuffix(t.Name, record.DeadSuffix))) > 0
 	})
 }
 
@@ -85,7 +85,7 @@ func (s *Service) ageOf(name string, c record.TopicConfig) time.Duration {
 	}
 	age := time.Duration(s.Retention().GetAgeNanos())
 	if source, isDead := strings.CutSuffix(name, record.DeadSuffix); isDead && age > 0 {
-		for _, q := range s.Catalog.QueuesOf(source) {
+		for _, q := range s.Catalog.Consumers.QueuesOf(source) {
 			age = max(age, q.Effective().DeadAge)
 		}
 	}
@@ -105,7 +105,7 @@ func (s *Service) countLosses(ctx context.Context, t catalog.Topic, lowest recor
 		return p
 	}
 	var queues jobs.Tables
-	for _, q := range s.Catalog.QueuesOf(t.Name) {
+	for _, q := range s.Catalog.Consumers.QueuesOf(t.Name) {
 		if q.Jobs == nil {
 			continue // Raft has restarted during the call, and replays entries from before the switch
 		}
@@ -142,7 +142,7 @@ type expiry struct {
 // firstKept returns the offset of the first record that has not expired.
 func (e *expiry) firstKept(ctx context.Context) record.Offset {
 	cutoff := e.now.Add(-e.age).UnixNano()
-	offset, err := pack.Await(ctx, countTimeout, func() (record.Offset, error) { return e.catalog.OffsetAt(e.topic, cutoff) })
+	offset, err := pack.Await(ctx, countTimeout, func() (record.Offset, error) { return e.catalog.Records.OffsetAt(e.topic, cutoff) })
 	if err != nil {
 		// In doubt, count every record as lost. A low count would make a harmful change look safe.
 		e.hasGuessed = true
@@ -188,7 +188,7 @@ func (e *expiry) expiresAt(ctx context.Context, offset record.Offset) time.Time 
 		if err := ctx.Err(); err != nil {
 			return 0, err
 		}
-		_, appended, err := e.catalog.Locate(e.topic, offset)
+		_, appended, err := e.catalog.Records.Locate(e.topic, offset)
 		return appended, err
 	})
 	if err != nil {

@@ -185,7 +185,7 @@ func (s *Service) DeleteTopic(ctx context.Context, req *logv1.DeleteTopicRequest
 		return nil, err
 	}
 	resp := &logv1.DeleteTopicResponse{}
-	if holder, ok := s.Catalog.Holder(); ok && by.CanSee(holder.Name) {
+	if holder, ok := s.Catalog.Space.Holder(); ok && by.CanSee(holder.Name) {
 		if described, err := s.describeTopic(holder); err == nil { // the topic is deleted, with or without this hint
 			described.Name = s.Catalog.ShownName(holder.Name)
 			resp.HoldsMost = described
@@ -225,16 +225,16 @@ func (s *Service) describeRepaired(ctx context.Context, t catalog.Topic) (*logv1
 }
 
 func (s *Service) describeTopic(t catalog.Topic) (*logv1.Topic, error) {
-	e, err := s.Catalog.Extent(t)
+	e, err := s.Catalog.Space.Extent(t)
 	if err != nil && t.Floor >= s.Catalog.View().Packed { // an unreadable pack must not hide all topics, so the estimate serves
 		return nil, err
 	}
-	cursors, queues := s.Catalog.CountConsumers(t.Name)
+	cursors, queues := s.Catalog.Consumers.Count(t.Name)
 	awaitsRecord := !t.IsCopy() && t.TombstonesAwaitRecord(s.Catalog.Format()) // a copy takes no record to end the wait
 	return apiconf.Topic(t.Config, &logv1.Topic{
 		Name: t.Name, Id: t.ID, Lowest: uint64(e.Lowest), Next: uint64(t.Next), Undecided: uint64(t.Next - t.ReadEnd()),
 		Bytes: e.Bytes, StoredBytes: e.Stored, HeldBytes: e.Held, LastWrite: t.LastWrite,
-		PinnedJobs: s.Catalog.PinnedJobs(t), Indexing: s.Catalog.IsIndexing(&t), Cursors: uint32(cursors), Queues: uint32(queues),
+		PinnedJobs: s.Catalog.Consumers.PinnedJobs(t), Indexing: s.Catalog.Keys.IsIndexing(&t), Cursors: uint32(cursors), Queues: uint32(queues),
 		AppendOnlyFrom: uint64(t.AppendOnlyFrom), TombstonesAwaitRecord: awaitsRecord, Protected: s.isProtected(t.Name),
 		Restoring: s.Catalog.CheckRestore(t.Name) != nil,
 	}), nil

@@ -101,7 +101,7 @@ func (svc *Service) show(by call.Caller, t *openTransaction, selected string) *l
 		}
 		shown.Partitions = append(shown.Partitions, &logv1.TransactionPartition{Topic: topic, Partition: uint32(partition), Offset: uint64(offset)})
 		if since == 0 { // a copy knows only when the records were appended
-			_, since, _ = svc.Catalog.Locate(p.NoWait(), offset)
+			_, since, _ = svc.Catalog.Records.Locate(p.NoWait(), offset)
 		}
 	}
 	if since != 0 {

@@ -44,7 +44,7 @@ func (k *keyBrake) admits(records, rows int64, now time.Time) bool {
 
 // brakeKeys refuses a batch for the moment if it would let the index of unpacked keys outgrow its memory.
 func (s *Submitter) brakeKeys(b *batcher.Batch) error {
-	rows, _ := s.cfg.Catalog.UnpackedKeys()
+	rows, _ := s.cfg.Catalog.Keys.UnpackedKeys()
 	if rows < catalog.MaxUnpackedKeys {
 		return nil
 	}
@@ -66,7 +66,7 @@ func (s *Submitter) brakeKeys(b *batcher.Batch) error {
 // batches do not come through Submit.
 func (s *Submitter) AwaitKeySpace(ctx context.Context) error {
 	for {
-		if rows, _ := s.cfg.Catalog.UnpackedKeys(); rows < catalog.MaxUnpackedKeys {
+		if rows, _ := s.cfg.Catalog.Keys.UnpackedKeys(); rows < catalog.MaxUnpackedKeys {
 			return nil
 		} else if err := wait.Sleep(ctx, keysRetryAfter); err != nil {
 			return err

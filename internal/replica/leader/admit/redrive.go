@@ -67,7 +67,7 @@ func (g *guardedGroup) guardRedrive() error {
 	}
 	// This lookup comes first, since the watch begins where it ends. So the watch covers any write that the reads in
 	// objection miss.
-	versions, seen, err := g.s.cfg.Catalog.VersionsOfKey(l.topic.Name, l.key, 0)
+	versions, seen, err := g.s.cfg.Catalog.Keys.VersionsOfKey(l.topic.Name, l.key, 0)
 	var why string
 	if err == nil {
 		why, err = l.objection(g.s.cfg.Catalog, versions)
@@ -78,7 +78,7 @@ func (g *guardedGroup) guardRedrive() error {
 	case why == "", why == keyInDoubt && acceptsDoubt(&g.parts[0]):
 		g.watch(l.topic.Name, l.key, seen)
 		// A dead job does not keep its key in a unique queue, so a producer's new job may precede the dead letter in its entry.
-		g.watched.MayBeFree = slices.ContainsFunc(g.s.cfg.Catalog.QueuesOf(l.topic.Name), func(q *machine.Consumer) bool { return q.Unique })
+		g.watched.MayBeFree = slices.ContainsFunc(g.s.cfg.Catalog.Consumers.QueuesOf(l.topic.Name), func(q *machine.Consumer) bool { return q.Unique })
 		return nil
 	case l.listed != nil && l.isStored:
 		return g.redriveInPlace(l, why)
@@ -117,7 +117,7 @@ func (g *guardedGroup) findDeadLetter() (*deadLetter, error) {
 	if !t.HasKeys() || !isOneRecord || !isValue || record.BaseTopic(p.Topic) != record.BaseTopic(t.Name) {
 		return nil, nil
 	}
-	cursor, _ := g.s.cfg.Catalog.Consumer(done.Consumer)
+	cursor, _ := g.s.cfg.Catalog.Consumers.Find(done.Consumer)
 	if cursor.Consumer.Judge(done, cursor.Topic.Next) != machine.Accepted {
 		return nil, nil
 	}
@@ -132,7 +132,7 @@ func (g *guardedGroup) findDeadLetter() (*deadLetter, error) {
 	offset, err := strconv.ParseUint(string(record.Header(letter.data, record.HeaderDeadOffset)), 10, 64)
 	l.offset = record.Offset(offset)
 	l.isOwn = err == nil && l.offset < t.Next
-	for _, queue := range g.s.cfg.Catalog.QueuesOf(t.Name) {
+	for _, queue := range g.s.cfg.Catalog.Consumers.QueuesOf(t.Name) {
 		if queue.Jobs == nil || record.RedriveCursor(queue.Name) != done.Name {
 			continue
 		}
@@ -177,7 +177,7 @@ func (l *deadLetter) objection(topics *catalog.Catalog, versions []catalog.KeyVe
 	// were some.
 	keys := topics.KeysOf(l.topic.ID)
 	mayLackTombstone := !l.isStored && cmp.Or(keys.TombstoneEnd, keys.Horizon) > from
-	if mayLackTombstone || topics.MayLackTombstone(&l.topic, l.position) {
+	if mayLackTombstone || topics.Keys.MayLackTombstone(&l.topic, l.position) {
 		return keyInDoubt, nil
 	}
 	return "", nil
@@ -221,7 +221,7 @@ func (l *deadLetter) checkRecord(topics *catalog.Catalog) (string, error) {
 func (l *deadLetter) checkLaterRecords(topics *catalog.Catalog, from record.Offset) (string, error) {
 	q := catalog.KeyQuery{Key: l.key, WithDeleted: true, From: from, MaxRecords: laterRecordsPage, MaxBytes: 1 << 20, Patience: pack.NoWait}
 	for {
-		page, err := topics.ReadKey(l.topic.ID, q)
+		page, err := topics.Keys.ReadKey(l.topic.ID, q)
 		if err != nil {
 			return "", err
 		}
@@ -279,7 +279,7 @@ type foundRecord struct {
 
 // readRecord returns what t has at an offset. It does not wait for the bucket, and returns a *pack.BucketError instead.
 func readRecord(topics *catalog.Catalog, t catalog.Topic, offset record.Offset) (foundRecord, error) {
-	batches, err := topics.Read(t.NoWait(), offset, 1, func(n int) []byte { return make([]byte, n) })
+	batches, err := topics.Records.Read(t.NoWait(), offset, 1, func(n int) []byte { return make([]byte, n) })
 	if _, isGone := errors.AsType[*commitlog.OutOfRangeError](err); isGone {
 		return foundRecord{}, nil
 	}

@@ -41,7 +41,7 @@ func (s *Submitter) voidErasedRedrive(done *record.Mark) error {
 	if err != nil {
 		return nil //nolint:nilerr // the machine refuses it
 	}
-	batches, err := s.cfg.Catalog.Read(t.NoWait(), done.Offset-1, 1, func(n int) []byte { return make([]byte, n) })
+	batches, err := s.cfg.Catalog.Records.Read(t.NoWait(), done.Offset-1, 1, func(n int) []byte { return make([]byte, n) })
 	if pack.InBucket(err) != nil {
 		return err // the dead letter may be erased, and its redrive would store the value again
 	}

@@ -60,7 +60,7 @@ func (s *Submitter) copiesOf(parts []record.Part, from, to int) (copies []entry.
 			continue
 		}
 		count := int(p.Spread.Partitions)
-		holders, err := s.cfg.Catalog.PartitionsWithKey(p.Topic, key, record.PartitionOfKey(key, count))
+		holders, err := s.cfg.Catalog.Keys.PartitionsWithKey(p.Topic, key, record.PartitionOfKey(key, count))
 		if errors.Is(err, catalog.ErrNoKeys) {
 			// The state machine would accept the deletion without its copies, if the topic got keys in the meantime.
 			return nil, &batcher.TopicError{Topic: p.Topic, Verdict: machine.NoKeys, Part: i}

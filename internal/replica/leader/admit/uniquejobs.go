@@ -29,7 +29,7 @@ func mayFreeKey(p *record.Part, receipt *record.Mark) bool {
 // otherwise the error for Batch.Refuse, which may be a substitute.
 func (g *guardedGroup) guardFinish() error {
 	done := g.parts[0].Done
-	view, _ := g.s.cfg.Catalog.Consumer(done.Consumer)
+	view, _ := g.s.cfg.Catalog.Consumers.Find(done.Consumer)
 	if !view.Topic.HasKeys() || view.Topic.Config.AppendOnly {
 		return nil // the state machine refuses the deletion
 	}
@@ -42,7 +42,7 @@ func (g *guardedGroup) guardFinish() error {
 		return nil
 	}
 	key := g.parts[first].FirstKey()
-	versions, seen, err := g.s.cfg.Catalog.VersionsOfKey(done.Topic, key, 0)
+	versions, seen, err := g.s.cfg.Catalog.Keys.VersionsOfKey(done.Topic, key, 0)
 	if err != nil {
 		return &batcher.LookupError{Topic: done.Topic, Cause: err}
 	}

@@ -46,7 +46,7 @@ type Config struct {
 	HasDigests func() bool                           // ignored: every request id gets digests
 	Log        *commitlog.Log
 	State      State
-	Topics     Topics
+	Topics     *catalog.Catalog
 	MaxBytes   int64           // limit on the total size of the batches that wait or are in flight
 	RoundTime  time.Duration   // rounds grow beyond minRoundBytes only while they take less
 	Done       chan struct{}   // closed when Raft is gone; ends its open futures
@@ -58,17 +58,6 @@ type Config struct {
 type State interface {
 	LockMachine() *machine.Machine
 	UnlockMachine()
-}
-
-// Topics reads stored records, as *catalog.Catalog does.
-type Topics interface {
-	Find(name string) (catalog.Topic, error)
-	Refresh(l *catalog.Lookup, topic string) error
-	CheckErased(e *catalog.ErasureCheck, found record.KeyLookup) error
-	VersionsOfKey(topic string, key []byte, since record.Position) ([]catalog.KeyVersion, record.Position, error)
-	PackedOffset(topic string, position record.Position) (record.Offset, bool)
-	PieceOffset(topic string, at record.Position, count record.Offset) (record.Offset, bool)
-	Read(t catalog.Topic, offset record.Offset, maxBytes int, buffer func(int) []byte) ([]record.Batch, error)
 }
 
 // ApplyResult is the state machine's response to an entry of batches.

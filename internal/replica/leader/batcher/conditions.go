@@ -47,7 +47,7 @@ func (p *PendingBatch) lookUp() {
 				l.WholeKey = string(part.FirstKey())
 			}
 		}
-		l.err = p.batcher.cfg.Topics.Refresh(&l.Lookup, part.Topic)
+		l.err = p.batcher.cfg.Topics.Keys.Refresh(&l.Lookup, part.Topic)
 		part.If.Found = l.KeyLookup
 		if l.err == nil {
 			l.err = l.checkErased(p.batcher.cfg.Topics, part.If)
@@ -63,17 +63,17 @@ const noOffset = math.MaxInt64
 
 // checkErased makes c fail if it expects a record that is erased by now. The state machine cannot see that, so c then expects
 // noOffset. The verdict remains the machine's, since the group may be a duplicate.
-func (l *lookup) checkErased(topics Topics, c *record.KeyCondition) error {
+func (l *lookup) checkErased(topics *catalog.Catalog, c *record.KeyCondition) error {
 	inPartition := l.KeyLookup
 	inPartition.TopicID = l.HolderID()
 	if !c.Holds(l.KeyLookup) {
-		_ = topics.CheckErased(&l.ErasureCheck, inPartition) // it only adds to the description of the conflict
+		_ = topics.Keys.CheckErased(&l.ErasureCheck, inPartition) // it only adds to the description of the conflict
 		return nil
 	}
 	if !c.NotErased {
 		return nil
 	}
-	err := topics.CheckErased(&l.ErasureCheck, inPartition)
+	err := topics.Keys.CheckErased(&l.ErasureCheck, inPartition)
 	if l.IsErased {
 		c.Offset = noOffset
 	}

@@ -226,7 +226,7 @@ func (b *Batcher) locatePacked(pr *proposal, outcomes []machine.Outcome) {
 			if parts := merged[0].batch.Parts; i < len(parts) {
 				topic = parts[i].Topic
 			}
-			if offset, ok := b.cfg.Topics.PackedOffset(topic, p.Position); ok {
+			if offset, ok := b.cfg.Topics.Records.PackedOffset(topic, p.Position); ok {
 				outcomes[0].Parts[i] = machine.PartOutcome{Verdict: machine.Duplicate, Offset: offset, Resent: true}
 			}
 		}
@@ -274,7 +274,7 @@ func (b *Batcher) compareStored(part *record.Part, offset record.Offset, end rec
 	var stored []record.Batch
 	t, err := b.cfg.Topics.Find(part.Topic)
 	if err == nil {
-		stored, err = b.cfg.Topics.Read(new(t.NoWait()).WithOpen(), offset, 1, func(n int) []byte { return make([]byte, n) })
+		stored, err = b.cfg.Topics.Records.Read(new(t.NoWait()).WithOpen(), offset, 1, func(n int) []byte { return make([]byte, n) })
 	}
 	if pack.InBucket(err) != nil {
 		// An evicted record still exists. Counting it as equal could acknowledge records that are not stored.

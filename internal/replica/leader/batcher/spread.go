@@ -11,6 +11,7 @@ import (
 
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/machine"
+	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
@@ -18,7 +19,7 @@ import (
 // compared and results are listed. Only the entry has the records sorted.
 
 // Spread divides each part for the bare name of a topic with several partitions. The records must not change afterwards.
-func (b *Batch) Spread(topics Topics) {
+func (b *Batch) Spread(topics *catalog.Catalog) {
 	if b.Legacy {
 		return
 	}
@@ -213,7 +214,7 @@ func (b *Batcher) locatePieces(topic string, at record.Position, pieces []piece)
 	for _, x := range pieces {
 		offset, isFound := b.loggedOffset(at)
 		if !isFound {
-			offset, isFound = b.cfg.Topics.PieceOffset(record.RowName(topic, int(x.partition)), at, x.count)
+			offset, isFound = b.cfg.Topics.Records.PieceOffset(record.RowName(topic, int(x.partition)), at, x.count)
 		}
 		if isFound {
 			offsets = append(offsets, offset)

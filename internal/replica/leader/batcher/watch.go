@@ -78,7 +78,7 @@ func (b *Batcher) isUnchanged(w *KeyWatch, next record.Position) bool {
 	if w.Since >= next {
 		return true
 	}
-	versions, end, err := b.cfg.Topics.VersionsOfKey(w.Topic, []byte(w.Key), w.Since)
+	versions, end, err := b.cfg.Topics.Keys.VersionsOfKey(w.Topic, []byte(w.Key), w.Since)
 	return err == nil && end >= next && len(versions) == 0
 }
 

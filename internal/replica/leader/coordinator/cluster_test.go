@@ -83,7 +83,7 @@ func (c *cluster) apply(data []byte) machine.Verdict {
 	res := machine.Result{TouchedGroups: map[string]struct{}{}}
 	_, err := c.m.Apply(c.m.Applied+1, 1, false, data, &res)
 	assert.NoError(c.t, err)
-	c.topics.ShowGroups(c.m, res.TouchedGroups)
+	c.topics.Consumers.ShowGroups(c.m, res.TouchedGroups)
 	c.bytes += len(data)
 	if c.onApplied != nil {
 		c.onApplied(c.row())
@@ -150,7 +150,7 @@ func (c *cluster) setFate(f fate) {
 }
 
 func (c *cluster) row() catalog.KafkaGroup {
-	g, _, err := c.topics.Group("g")
+	g, _, err := c.topics.Consumers.Group("g")
 	assert.NoError(c.t, err)
 	return g
 }

@@ -93,7 +93,7 @@ func (c *Coordinator) lead(ctx context.Context, n Node, term uint64) {
 	}
 	c.tenure.Store(t)
 	// Start the sessions now, since a group whose members are all dead gets no call.
-	for g := range n.Catalog().GroupsFrom("") {
+	for g := range n.Catalog().Consumers.GroupsFrom("") {
 		if len(g.Members) > 0 {
 			t.submit(g.Name)
 		}

@@ -123,7 +123,7 @@ func (r *runner) stopTimer() {
 
 // load makes the group equal to its row, unless it is already.
 func (r *runner) load() error {
-	row, _, err := r.node.Catalog().Group(r.name)
+	row, _, err := r.node.Catalog().Consumers.Group(r.name)
 	if err != nil || row.Version == r.version {
 		return err
 	}
@@ -235,7 +235,7 @@ func (r *runner) commit(change entry.GroupChange) (machine.Verdict, error) {
 	if err != nil || verdict != machine.Accepted {
 		return verdict, err
 	}
-	row, _, err := r.node.Catalog().Group(r.name)
+	row, _, err := r.node.Catalog().Consumers.Group(r.name)
 	if err == nil {
 		r.version = row.Version
 	}

@@ -142,7 +142,7 @@ func (t *term) change(ctx context.Context, caller Caller, name record.Consumer, 
 		return catalog.ConsumerView{}, refusal(name, v)
 	}
 	// The change has taken effect, so it is reported as a success even if the term has ended.
-	r, _ = t.topics.Consumer(name)
+	r, _ = t.topics.Consumers.Find(name)
 	if r.Consumer == nil {
 		return r, refusal(name, machine.Moved)
 	}
@@ -157,7 +157,7 @@ func (t *term) startOffset(view *catalog.ConsumerView, offset *record.Offset) (r
 	if offset != nil && *offset <= topic.Next {
 		from = *offset
 	}
-	lowest, err := t.topics.ReadableFrom(topic, from)
+	lowest, err := t.topics.Records.ReadableFrom(topic, from)
 	if view.Consumer == nil {
 		// The records below Pins.To stay only for the queues that have their jobs already (Q3).
 		lowest = max(lowest, topic.Pins.To)

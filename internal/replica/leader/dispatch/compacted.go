@@ -74,7 +74,7 @@ func (r *round) searchHoles() (looked int, _ error) {
 			s.next = end
 			break
 		}
-		_, holeEnd, err := r.t.topics.Probe(r.Topic, offset)
+		_, holeEnd, err := r.t.topics.Records.Probe(r.Topic, offset)
 		if _, gone := lostToRetention(err); err != nil && !gone {
 			return looked, err
 		}

@@ -225,11 +225,11 @@ func tokenEpoch(r *catalog.ConsumerView, appended int64) uint64 {
 
 // appendTime returns when a record was appended, or 0 if it is deleted and the index has forgotten it.
 func (t *term) appendTime(topic catalog.Topic, offset record.Offset) (int64, error) {
-	_, appended, err := t.topics.Locate(topic, offset)
+	_, appended, err := t.topics.Records.Locate(topic, offset)
 	if err == nil {
 		return appended, nil
 	}
-	if lowest, lowestErr := t.topics.ReadableFrom(topic, offset); offset >= lowest {
+	if lowest, lowestErr := t.topics.Records.ReadableFrom(topic, offset); offset >= lowest {
 		return 0, cmp.Or(lowestErr, err)
 	}
 	return 0, nil

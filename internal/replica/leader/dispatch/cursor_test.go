@@ -61,7 +61,7 @@ func TestBackgroundCommitsShareOneEntry(t *testing.T) {
 
 		require.NoError(t, l.d.Commit(l.ctx, billing, done))
 		require.NoError(t, l.d.Commit(l.ctx, billing, first))
-		lag, err := l.topics.Lag(l.state(billing), time.Now())
+		lag, err := l.topics.Consumers.Lag(l.state(billing), time.Now())
 		require.NoError(t, err)
 		require.Equal(t, catalog.Lag{Records: 4, Age: time.Hour + 2*time.Second}, lag)
 	})

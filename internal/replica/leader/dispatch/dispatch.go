@@ -138,7 +138,7 @@ func (d *Dispatcher) confirmLeadership(ctx context.Context, name record.Consumer
 
 // lookup returns a consumer, which need not exist, and its topic.
 func (t *term) lookup(name record.Consumer) (catalog.ConsumerView, error) {
-	r, err := t.topics.Consumer(name)
+	r, err := t.topics.Consumers.Find(name)
 	switch {
 	case t.current.Load() != t:
 		// The term is checked after the read: once it has ended, the catalog may go back to a checkpoint.
@@ -231,7 +231,7 @@ func (tb *table[T]) get(name record.Consumer, topics *catalog.Catalog) *T {
 		// Nothing tells the dispatcher of a deletion, so short-lived consumers would fill the map during a long term.
 		kept := make(map[record.Consumer]*T)
 		for name, v := range tb.byName {
-			if r, _ := topics.Consumer(name); r.Consumer != nil || slices.Contains(tb.held, name) {
+			if r, _ := topics.Consumers.Find(name); r.Consumer != nil || slices.Contains(tb.held, name) {
 				kept[name] = v
 			}
 		}

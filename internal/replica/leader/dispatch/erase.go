@@ -12,7 +12,7 @@ import (
 // the checkpoint that ends a purge.
 func (d *Dispatcher) DropDeleted(ctx context.Context) error {
 	t := d.current.Load()
-	for c := range d.topics.ConsumersFrom(record.Consumer{Queue: true}) {
+	for c := range d.topics.Consumers.From(record.Consumer{Queue: true}) {
 		if c.JobRows == 0 {
 			continue
 		}
@@ -20,7 +20,7 @@ func (d *Dispatcher) DropDeleted(ctx context.Context) error {
 			return d.raft.Refusal()
 		}
 		if topic, err := d.topics.Find(c.Topic); err == nil {
-			if _, err := d.topics.Lowest(topic.WithPins()); pack.InBucket(err) != nil { // skipDeleted cannot wait for it
+			if _, err := d.topics.Records.Lowest(topic.WithPins()); pack.InBucket(err) != nil { // skipDeleted cannot wait for it
 				return err
 			}
 		}

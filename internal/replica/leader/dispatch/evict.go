@@ -94,7 +94,7 @@ func (r *round) dropPassedLetters() bool {
 	if err != nil {
 		return false
 	}
-	passed, err := r.t.topics.EstimateLowest(cursor.Topic)
+	passed, err := r.t.topics.Records.EstimateLowest(cursor.Topic)
 	if cursor.Consumer != nil {
 		passed = max(passed, cursor.Consumer.Next)
 	}

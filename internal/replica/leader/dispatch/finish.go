@@ -147,7 +147,7 @@ func (g *finishGroup) prepare(ctx context.Context, d *Dispatcher, principal stri
 	case f.parts == nil:
 		f.rc = g.t.newReceiver(caller, f.Queue, f.marks[0].Epoch, &ask)
 	default:
-		if first, _ := d.topics.Consumer(f.Queue); first.Consumer != nil {
+		if first, _ := d.topics.Consumers.Find(f.Queue); first.Consumer != nil {
 			f.rc = g.t.newWholeReceiver(caller, f.Queue, first.Consumer.Epoch, &ask)
 		}
 	}

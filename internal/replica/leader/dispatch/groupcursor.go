@@ -18,7 +18,7 @@ func (t *term) inheritedCommit(op entry.ConsumerOp, name record.Consumer) (inher
 		return entry.Committed{}
 	}
 	topic := record.BaseTopic(name.Topic)
-	for _, c := range t.topics.CursorsNamed(name.Name) {
+	for _, c := range t.topics.Consumers.CursorsNamed(name.Name) {
 		if record.BaseTopic(c.Topic) != topic {
 			continue
 		}

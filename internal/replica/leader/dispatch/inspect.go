@@ -126,7 +126,7 @@ func (d *Dispatcher) inspectAny(ctx context.Context, name record.Consumer) (*ins
 func (t *term) newInspection(ctx context.Context, name record.Consumer) (*inspection, error) {
 	view, err := t.lookup(name)
 	if view.Topic.IsCopy() {
-		view.Topic, view.Consumer, err = t.topics.Input(ctx, name, 0)
+		view.Topic, view.Consumer, err = t.topics.Consumers.Input(ctx, name, 0)
 		view.Topic = view.Topic.WithPins()
 	}
 	if err != nil || view.Consumer == nil {
@@ -235,7 +235,7 @@ func (in *inspection) list(ctx context.Context, from record.Offset, limit, maxBy
 	}
 	memory := membudget.From(ctx).Reserve(membudget.Responses)
 	defer memory.Release()
-	lowest, err := in.t.topics.ReadableFrom(in.Topic.NoWait(), first[0])
+	lowest, err := in.t.topics.Records.ReadableFrom(in.Topic.NoWait(), first[0])
 	if err != nil {
 		return nil, false, err
 	}

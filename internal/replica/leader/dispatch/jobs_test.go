@@ -75,7 +75,7 @@ func TestAScheduledJobComesOnTime(t *testing.T) {
 			l.elect()
 			l.ack(dispatch.Done, l.receiveAfter(time.Minute, "2/1"), machine.Accepted)
 			for _, want := range []time.Duration{0, 0, time.Minute} {
-				lag, err := l.topics.Lag(l.state(mail), time.Now())
+				lag, err := l.topics.Consumers.Lag(l.state(mail), time.Now())
 				require.NoError(t, err)
 				require.Equal(t, catalog.Lag{Records: 1, Age: want}, lag)
 				advance(time.Minute)

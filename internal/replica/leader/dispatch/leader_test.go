@@ -98,7 +98,7 @@ func (l *leader) apply(data []byte) machine.Result {
 	l.topics.Stage(l.m, u)
 	require.NoError(l.t, l.log.Publish(result.Accepted))
 	l.topics.Wake()
-	l.topics.ShowConsumers(l.m, result.Touched)
+	l.topics.Consumers.Show(l.m, result.Touched)
 	return result
 }
 
@@ -171,7 +171,7 @@ func (l *leader) write(records ...[]byte) {
 func (l *leader) fill(n int) { l.write(slices.Repeat([][]byte{keyed("")}, n)...) }
 
 func (l *leader) state(name record.Consumer) *machine.Consumer {
-	r, err := l.topics.Consumer(name)
+	r, err := l.topics.Consumers.Find(name)
 	require.NoError(l.t, err)
 	return r.Consumer
 }

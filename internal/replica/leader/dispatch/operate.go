@@ -47,7 +47,7 @@ func (d *Dispatcher) RedriveDead(ctx context.Context, name record.Consumer) (uin
 	if err != nil {
 		return 0, err
 	}
-	lowest, err := d.topics.Lowest(in.Topic)
+	lowest, err := d.topics.Records.Lowest(in.Topic)
 	if err != nil {
 		return 0, err
 	}
@@ -68,7 +68,7 @@ func (d *Dispatcher) inspectOffsets(ctx context.Context, name record.Consumer, o
 		return nil, err
 	}
 	if last := slices.Max(offsets); last >= in.Topic.Next {
-		return nil, d.topics.OutOfRange(in.Topic, last)
+		return nil, d.topics.Records.OutOfRange(in.Topic, last)
 	}
 	return in, nil
 }
@@ -129,7 +129,7 @@ func (d *Dispatcher) Purge(ctx context.Context, name record.Consumer, before *re
 	}
 	end := *cmp.Or(before, &in.Topic.Next)
 	if end > in.Topic.Next {
-		return 0, d.topics.OutOfRange(in.Topic, end)
+		return 0, d.topics.Records.OutOfRange(in.Topic, end)
 	}
 	// An entry drops a limited number of rows (M1). After a rewind no mark is accepted and the inspected table no longer
 	// changes, so the loop must end then too.

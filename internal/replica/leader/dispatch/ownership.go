@@ -101,7 +101,7 @@ func (s *standby) watch(t *term, r *catalog.ConsumerView) (deadline time.Time, c
 		return time.Now(), r.Moved, nil
 	}
 	c := r.Consumer
-	if lag, _ := t.topics.Lag(c, time.Now()); lag.Records == 0 { // an owner cannot commit deleted or unreadable records
+	if lag, _ := t.topics.Consumers.Lag(c, time.Now()); lag.Records == 0 { // an owner cannot commit deleted or unreadable records
 		s.since = time.Time{}
 		return time.Time{}, r.Changed, r.Grew
 	}
@@ -200,7 +200,7 @@ func (h *Hold) seekStart() error {
 	_, next := h.term.cursorState(r.Consumer)
 	next = max(next, h.At.Offset)
 	h.Topic = r.Topic
-	h.At.Offset, err = h.term.topics.ReadableFrom(r.Topic, next)
+	h.At.Offset, err = h.term.topics.Records.ReadableFrom(r.Topic, next)
 	h.Skipped = uint64(h.At.Offset - next)
 	h.Clean = cleanOf(r.Consumer, new(h.term.topics.KeysOf(r.Topic.ID)))
 	return err

@@ -89,7 +89,7 @@ func (r *reader) read(topics *catalog.Catalog, t catalog.Topic, offset record.Of
 
 func readPage(topics *catalog.Catalog, t catalog.Topic, offset record.Offset) (*page, error) {
 	// The caller may have a queue's lock. Waiting for the bucket here would stop all acks of that queue.
-	batches, err := topics.Read(t.NoWait(), offset, pageBytes, func(n int) []byte { return make([]byte, n) })
+	batches, err := topics.Records.Read(t.NoWait(), offset, pageBytes, func(n int) []byte { return make([]byte, n) })
 	if err != nil || len(batches) == 0 {
 		return nil, cmp.Or(err, catalog.ErrRestoring)
 	}

@@ -100,7 +100,7 @@ func (d *Dispatcher) Tick(ctx context.Context) (soonest time.Time, err error) {
 	guarded := sync.OnceValue(d.Clock.Await)
 	var due []*machine.Consumer
 	ticking := 0
-	for c := range d.topics.ConsumersFrom(record.Consumer{Queue: true}) {
+	for c := range d.topics.Consumers.From(record.Consumer{Queue: true}) {
 		if !isTicking(c) {
 			continue
 		}

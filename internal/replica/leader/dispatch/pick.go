@@ -256,7 +256,7 @@ func (p *pick) scanLimit() int { return max(p.rc.max, p.rc.lookAhead) }
 // requestIfEvicted reports whether a job's record is in the bucket, and then requests it. A queue without order passes
 // such jobs, so their requests run in parallel.
 func (p *pick) requestIfEvicted(j *jobs.Job) bool {
-	_, _, err := p.t.topics.Probe(p.Topic, j.Offset)
+	_, _, err := p.t.topics.Records.Probe(p.Topic, j.Offset)
 	if pack.InBucket(err) == nil {
 		return false
 	}

@@ -72,7 +72,7 @@ func TestAnUrgentJobIsReadySinceItsAppend(t *testing.T) {
 		l.writeUrgent(9, "")
 		advance(time.Minute)
 		l.writeUrgent(1, "")
-		lag, err := l.topics.Lag(l.state(mail), time.Now())
+		lag, err := l.topics.Consumers.Lag(l.state(mail), time.Now())
 		require.NoError(t, err)
 		require.Equal(t, catalog.Lag{Records: 3, Age: time.Minute}, lag)
 		require.Equal(t, jobs.Counts{jobs.Scheduled: 1, jobs.Ready: 2}, l.d.Counts(l.state(mail), lag.Records))

@@ -263,6 +263,6 @@ func (r *round) settle() {
 func (r *round) wake() {
 	r.q.changed.Fire()
 	if r.q.isWatched {
-		r.t.topics.NoteConsumer(r.Consumer.Consumer)
+		r.t.topics.Consumers.Note(r.Consumer.Consumer)
 	}
 }

@@ -179,7 +179,7 @@ func TestRetentionOvertakesAQueue(t *testing.T) {
 		r := l.receive(dispatch.ReceiveRequest{Max: 2}, "0/1 1/1")
 		l.ack(dispatch.Done, r[1], machine.Accepted)
 		l.apply(entry.SetLowest(4))
-		lag, err := l.topics.Lag(l.state(mail), time.Now())
+		lag, err := l.topics.Consumers.Lag(l.state(mail), time.Now())
 		require.NoError(t, err)
 		require.EqualValues(t, 3, lag.Gone)
 		receipt := l.receiveAfter(0, "4/1")

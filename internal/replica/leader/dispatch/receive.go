@@ -85,7 +85,7 @@ func (d *Dispatcher) Receive(ctx context.Context, caller Caller, name record.Con
 	}
 	deadline := time.Now().Add(ask.Wait)
 	t := d.current.Load()
-	view, _ := d.topics.Consumer(name)
+	view, _ := d.topics.Consumers.Find(name)
 	canCommit := t != nil && view.Consumer != nil // a committed lease confirms the leader
 	if !canCommit {
 		t, err = d.confirmLeadership(ctx, name)

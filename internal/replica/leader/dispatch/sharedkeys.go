@@ -74,7 +74,7 @@ func (rc *receiver) proposeWithKeys() (*pick, []record.Mark, error) {
 	}
 
 	// The news comes first, so no change after the pick is missed.
-	news := rc.t.topics.WatchPartitions(bare, math.MaxUint64)
+	news := rc.t.topics.Consumers.WatchPartitions(bare, math.MaxUint64)
 	rc.keys.load(rc.t, bare)
 	if expired := rc.reviewAwaited(); expired != nil {
 		return nil, expired, nil
@@ -122,7 +122,7 @@ func (s *sharedKeys) partition(number int) *partitionJobs {
 
 // load looks at each partition. It needs only the tables and the marks in flight, so a new leader has nothing to rebuild.
 func (s *sharedKeys) load(t *term, bare record.Consumer) {
-	all := t.topics.ConsumerInEach(bare)
+	all := t.topics.Consumers.InEach(bare)
 	if len(all) == 0 {
 		return
 	}

@@ -88,10 +88,10 @@ func (d *Dispatcher) SweepRows(ctx context.Context) Eviction {
 func (t *term) queuesToSweep(wantsAll bool) (queues []*machine.Consumer) {
 	due := t.sweeps.Due(t.Clock.Read().Now, nil)
 	if wantsAll {
-		return slices.Collect(t.topics.ConsumersFrom(record.Consumer{Queue: true}))
+		return slices.Collect(t.topics.Consumers.From(record.Consumer{Queue: true}))
 	}
 	for _, name := range due {
-		queues = append(queues, t.topics.QueuesOf(name)...)
+		queues = append(queues, t.topics.Consumers.QueuesOf(name)...)
 	}
 	return queues
 }
@@ -216,7 +216,7 @@ func (r *round) skipDeleted() {
 	if r.skippedFloor == r.Topic.FloorVersion() {
 		return
 	}
-	lowest, err := r.t.topics.Lowest(r.Topic)
+	lowest, err := r.t.topics.Records.Lowest(r.Topic)
 	leased, isLeased := r.table.First(jobs.Leased, 0)
 	isLeased = isLeased && leased.Offset < lowest
 	if r.table.HasBelow(lowest, record.Skip) {

@@ -293,7 +293,7 @@ func TestAFullStateOfFormat2ReplaysAndSwitches(t *testing.T) {
 		l.set(record.SetsMaxOpen, record.QueueConfig{MaxOpen: 600})
 		l.ack(dispatch.Done, l.receive(all, "0/1")[0], machine.Accepted)
 		l.changeTopic(entry.Delete, "orders")
-		require.Empty(t, l.topics.Consumers())
+		require.Empty(t, l.topics.Consumers.List())
 		require.Less(t, l.m.Summary().StateBytes, 200)
 	})
 }

@@ -42,7 +42,7 @@ const catchUpTimeout = 2 * time.Second
 func (d *Dispatcher) Resolve(m *record.Mark) error {
 	// The term is read first. Otherwise the view could be from before a new leader had applied the earlier entries.
 	isCurrent := d.current.Load() != nil
-	view, _ := d.topics.Consumer(m.Consumer)
+	view, _ := d.topics.Consumers.Find(m.Consumer)
 	isBeyondEnd := !m.Queue && m.Offset > view.Topic.Next
 	if c := view.Consumer; isBeyondEnd && c != nil && c.Epoch != m.Epoch {
 		ctx, cancel := context.WithTimeout(context.Background(), catchUpTimeout)
@@ -50,7 +50,7 @@ func (d *Dispatcher) Resolve(m *record.Mark) error {
 		if _, err := d.raft.ReadIndex(ctx); err != nil {
 			return d.raft.Refusal()
 		}
-		view, _ = d.topics.Consumer(m.Consumer)
+		view, _ = d.topics.Consumers.Find(m.Consumer)
 	}
 	err := d.resolveIn(&view, m)
 	if isCurrent && pack.InBucket(err) != nil {
@@ -77,13 +77,13 @@ func (d *Dispatcher) resolveIn(view *catalog.ConsumerView, m *record.Mark) error
 		return nil
 	}
 	topic := view.Topic.NoWait()
-	appended, holeEnd, err := d.topics.Probe(topic, offset)
+	appended, holeEnd, err := d.topics.Records.Probe(topic, offset)
 	if e := pack.InBucket(err); e != nil && fitsWithoutRecord(view.Consumer, m, offset, e.Chunk) {
 		m.Epoch = c.Epoch
 		return nil
 	}
 	if err != nil || holeEnd > 0 || m.Epoch^record.CheckOf(appended) != c.Epoch {
-		lowest, lowestErr := d.topics.ReadableFrom(topic, offset)
+		lowest, lowestErr := d.topics.Records.ReadableFrom(topic, offset)
 		if holeEnd == 0 && offset >= lowest && !isUnpinned(view, offset) {
 			// The record exists, and the token may be for another one. Removing the check would finish a record that was
 			// never delivered (D4). Finishing a deleted record does no harm.
@@ -128,7 +128,7 @@ func (d *Dispatcher) ResolveOutput(m *record.Mark) error {
 	if m.Queue || pack.InBucket(err) == nil {
 		return err
 	}
-	if view, _ := d.topics.Consumer(m.Consumer); view.Consumer != nil && record.IsSameConsumer(view.Consumer.Epoch, m.Epoch) {
+	if view, _ := d.topics.Consumers.Find(m.Consumer); view.Consumer != nil && record.IsSameConsumer(view.Consumer.Epoch, m.Epoch) {
 		m.Epoch = view.Consumer.Epoch
 	}
 	return nil

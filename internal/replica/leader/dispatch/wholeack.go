@@ -106,7 +106,7 @@ func (g *finishGroup) pickAnywhere(whole []*Finish) {
 			continue
 		}
 		for _, part := range f.parts {
-			g.t.topics.NoteConsumer(part.Queue) // its finishing leases no longer count against max_in_flight
+			g.t.topics.Consumers.Note(part.Queue) // its finishing leases no longer count against max_in_flight
 		}
 		g.pickWhole(f)
 	}

@@ -34,7 +34,7 @@ func partitionOf(row string) int {
 
 // lookupAll is lookup for each row of a bare topic.
 func (t *term) lookupAll(ctx context.Context, name record.Consumer) ([]catalog.ConsumerView, error) {
-	views, err := t.topics.ConsumerRows(ctx, name)
+	views, err := t.topics.Consumers.Rows(ctx, name)
 	switch {
 	case t.current.Load() != t:
 		return nil, t.raft.Refusal()
@@ -77,7 +77,7 @@ func (d *Dispatcher) ChangeAll(ctx context.Context, caller Caller, name record.C
 		return nil, err
 	}
 	// The change has taken effect, so it is reported as a success even if the term has ended.
-	views, _ = d.topics.ConsumerRows(ctx, name)
+	views, _ = d.topics.Consumers.Rows(ctx, name)
 	all := consumersIn(views)
 	if all == nil {
 		return nil, cmp.Or(context.Cause(ctx), refusal(name, machine.Moved))
@@ -164,7 +164,7 @@ func (t *term) offsetAt(ctx context.Context, topic catalog.Topic, unixNano int64
 	case unixNano == math.MaxInt64:
 		return topic.Next, nil
 	}
-	return pack.Await(ctx, pack.MaxWait, func() (record.Offset, error) { return t.topics.OffsetAt(topic.NoWait(), unixNano) })
+	return pack.Await(ctx, pack.MaxWait, func() (record.Offset, error) { return t.topics.Records.OffsetAt(topic.NoWait(), unixNano) })
 }
 
 // ensureAll is ensure for all partitions of a bare topic. A missing queue gets the settings of the first that exists.

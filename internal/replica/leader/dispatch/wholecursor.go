@@ -104,7 +104,7 @@ func isRefusedAs(err error, v machine.Verdict) bool {
 func (c *cursorCall) await(ctx context.Context, deadline time.Time) error {
 	var news catalog.PartitionNews
 	for {
-		news = c.t.topics.WatchPartitions(c.name, news.Version)
+		news = c.t.topics.Consumers.WatchPartitions(c.name, news.Version)
 		own, err := c.t.lookupInEpoch(c.at.Consumer, c.at.Epoch)
 		if err != nil {
 			return err

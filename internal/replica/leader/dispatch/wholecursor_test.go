@@ -142,7 +142,7 @@ func TestACursorWaitsForAnyPartition(t *testing.T) {
 			r.requireRefused(machine.Moved, <-ended)
 			r.done = ""
 		}
-		require.Empty(t, r.topics.Consumers())
+		require.Empty(t, r.topics.Consumers.List())
 		require.Zero(t, time.Since(began))
 	})
 }

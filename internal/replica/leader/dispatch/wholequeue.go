@@ -94,7 +94,7 @@ func (w *wholeQueue) propose(rc *receiver) (*pick, []record.Mark, error) {
 func (w *wholeQueue) refresh(rc *receiver) (*pick, error) {
 	t := rc.t
 	// The news comes first, so no change after a lookup is missed.
-	news := t.topics.WatchPartitions(rc.name, w.version)
+	news := t.topics.Consumers.WatchPartitions(rc.name, w.version)
 	first, err := t.lookup(rc.name)
 	if err != nil {
 		return nil, err

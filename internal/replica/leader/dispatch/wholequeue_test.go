@@ -162,7 +162,7 @@ func TestAWholeQueueWakesForAnyPartition(t *testing.T) {
 		waiting := l.poll(mail)
 		require.NoError(t, l.changeAll(dispatch.Change{Op: entry.Remove}))
 		require.Contains(t, <-waiting, machine.Moved.String())
-		require.Empty(t, l.topics.Consumers())
+		require.Empty(t, l.topics.Consumers.List())
 
 		require.Equal(t, machine.Accepted, l.changeTopic(entry.Delete, "orders"))
 		l.changeTopic(entry.Create, "orders")
@@ -389,7 +389,7 @@ func TestAWholeConsumerCannotLoseOnePartition(t *testing.T) {
 			}
 		}
 		l.requireRefused(machine.NotFound, l.change(mailIn(2), remove))
-		require.Len(t, l.topics.Consumers(), 4)
+		require.Len(t, l.topics.Consumers.List(), 4)
 	})
 }
 

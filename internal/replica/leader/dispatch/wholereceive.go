@@ -23,7 +23,7 @@ func (d *Dispatcher) ReceiveAny(ctx context.Context, caller Caller, name record.
 		}
 	}
 	t := d.current.Load()
-	first, _ := d.topics.Consumer(name)
+	first, _ := d.topics.Consumers.Find(name)
 	canCommit := t != nil && first.Consumer != nil // a committed lease confirms the leader
 	if !canCommit {
 		var err error

@@ -112,7 +112,7 @@ func orderedEnd(topics *catalog.Catalog, t *catalog.Topic, stable, until record.
 	if stable >= min(until, t.PositionAfter, t.StablePosition()) {
 		return t.ReadEnd(), nil
 	}
-	return topics.OffsetFrom(t.NoWait(), stable)
+	return topics.Records.OffsetFrom(t.NoWait(), stable)
 }
 
 // isAnyBelow reports whether any partition's offset is below its bound.
@@ -163,13 +163,13 @@ func readerFrom(topics *catalog.Catalog, partitions []catalog.Topic, from []reco
 	offsets := make(map[int]record.Offset, len(partitions))
 	for i := range partitions {
 		partition := partitionOf(partitions[i].Name)
-		offset, err := topics.ReadableFrom(partitions[i].NoWait(), from[partition])
+		offset, err := topics.Records.ReadableFrom(partitions[i].NoWait(), from[partition])
 		if err != nil {
 			return nil, err
 		}
 		offsets[partition] = offset
 	}
-	return topics.NewReader(catalog.Query{
+	return topics.Records.NewReader(catalog.Query{
 		Topic: record.BaseTopic(partitions[0].Name), Partition: catalog.AllPartitions, Offsets: offsets, Patience: pack.NoWait,
 	})
 }

@@ -103,7 +103,7 @@ func (w *windowTopic) evict() {
 	packs := w.topics.Packs
 	for from := w.topics.View().Packed; from < w.m.Next; from = w.topics.View().Packed {
 		task := &pack.Task{Rules: manifest.Rules(w.m.Rule).Frozen(), Planned: w.m.Applied, Pace: func() error { return nil }, NextNumber: number, PackBytes: 4 << 20}
-		swap, err := packs.Flush(task, w.topics.Unpacked(max(from, w.topics.View().Lowest), w.m.Next, task.Rules), from, w.m.Next, pack.FlushBytes)
+		swap, err := packs.Flush(task, w.topics.Records.Unpacked(max(from, w.topics.View().Lowest), w.m.Next, task.Rules), from, w.m.Next, pack.FlushBytes)
 		require.NoError(w.t, err)
 		swap.Last = number()
 		w.apply(entry.Swap(&swap))
@@ -124,7 +124,7 @@ func (w *windowTopic) evict() {
 func (w *windowTopic) trim(partition int, before record.Offset) {
 	topic, err := w.topics.Find(record.RowName("orders", partition))
 	require.NoError(w.t, err)
-	floor, _, err := w.topics.Locate(topic, before)
+	floor, _, err := w.topics.Records.Locate(topic, before)
 	require.NoError(w.t, err)
 	require.Equal(w.t, machine.Accepted, w.apply(entry.ChangeTopic(entry.TopicChange{Op: entry.Trim, Name: topic.Name, First: before, Floor: floor})).Change)
 }

@@ -164,12 +164,12 @@ func (c *cursorCall) safeEnd(ctx context.Context, partitions []catalog.Topic, pa
 	if err := memory.WaitBriefly(ctx, c.t.readBytes(topic.Name)); err != nil {
 		return 0, err
 	}
-	batches, err := c.t.topics.ReadFrom(topic.NoWait(), offset, safeRangeBytes, func(n int) []byte { return make([]byte, n) })
+	batches, err := c.t.topics.Records.ReadFrom(topic.NoWait(), offset, safeRangeBytes, func(n int) []byte { return make([]byte, n) })
 	if _, gone := lostToRetention(err); gone {
 		return 0, catalog.ErrRestoring // the retry skips the record
 	}
 	for i := 0; i < len(batches) && err == nil; i++ {
-		err = c.t.topics.CheckRevived(topic.ID, &batches[i])
+		err = c.t.topics.Keys.CheckRevived(topic.ID, &batches[i])
 		if err == nil {
 			safe.to = batches[i].Next()
 		}

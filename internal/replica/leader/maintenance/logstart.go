@@ -49,7 +49,7 @@ func (m *Maintainer) isPurging() bool { return m.cfg.Catalog.View().Purged > m.s
 // moveStart starts the log at the newest checkpoint before which nothing is needed any more: not by a reader, a
 // follower that is catching up, or a hold, such as that of a backup (S3).
 func (m *Maintainer) moveStart(ctx context.Context) error {
-	v, holds := m.cfg.Catalog.Holds()
+	v, holds := m.cfg.Catalog.Holds.List()
 	isLow := m.cfg.Reserve.IsLow()
 	isPurging := m.isPurging()
 	isErasing := isPurging && v.Urgent > m.start.purged.Load()

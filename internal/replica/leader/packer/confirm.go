@@ -32,7 +32,7 @@ func (p *Packer) confirm(ctx context.Context, leader string, req *request) error
 	}
 	s := &req.swap
 	// The hold keeps the inputs, in the log and in packs, until the comparison has ended.
-	hold := p.Catalog.Hold()
+	hold := p.Catalog.Holds.Hold()
 	defer hold.Release()
 	inputs, at, ok := hold.Inputs(s)
 	if !ok {
@@ -79,7 +79,7 @@ func (p *Packer) verifySwap(ctx context.Context, v *catalog.View, req *request, 
 		t.Rules = removal.Apply(t.Rules)
 	}
 	inputs = inputs.Between(v.Lowest, math.MaxUint64) // a wholly deleted run may go even if its index is corrupt
-	return p.packs.Verify(t, inputs, p.Catalog.UnpackedAsStored(v.LogFloor(), s.To, t.Rules), s.Output)
+	return p.packs.Verify(t, inputs, p.Catalog.Records.UnpackedAsStored(v.LogFloor(), s.To, t.Rules), s.Output)
 }
 
 // newTask returns a task that fails when ctx ends, or when another swap has replaced the manifest of v.
@@ -90,7 +90,7 @@ func (p *Packer) newTask(ctx context.Context, v *catalog.View, isUrgent bool) *p
 	pacer := &pacer{applied: p.Node.Applied, seen: applied, since: time.Now(), isUrgent: func() bool {
 		// Do not pause while producers wait for a flush, either because the index of keys is too large or because they
 		// are throttled. The flush cannot begin until this task has ended.
-		_, delaysFlush := p.Catalog.UnpackedKeys()
+		_, delaysFlush := p.Catalog.Keys.UnpackedKeys()
 		return isUrgent || delaysFlush || p.IsThrottling()
 	}}
 	t := &pack.Task{Planned: applied, Rules: p.rules(), PackBytes: p.packBytes(), Cores: pacer.cores, Pace: func() error {

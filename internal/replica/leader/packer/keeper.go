@@ -121,7 +121,7 @@ func (k *keeper) removeAndConfirm(c Cluster, logPurged uint64) error {
 // removeObsolete removes the files that the manifest no longer names. It returns how many of them must stay for now
 // although they may have records of the given purge.
 func (k *keeper) removeObsolete(purge uint64) (left int, _ error) {
-	v, holds := k.Catalog.Holds()
+	v, holds := k.Catalog.Holds.List()
 	disk := k.Node.Disk()
 	if disk.IsLow && k.ahead.last.Compare(v.Last) > 0 {
 		// This node's own manifest still names the files that fill its disk. The leader's manifest is committed, so a

@@ -90,7 +90,7 @@ func (l *leader) survey(v *catalog.View, disk Disk) {
 	}
 	w.unindexed = make(map[manifest.Number]bool)
 	w.awaited = make(map[manifest.Number]bool)
-	ids := l.Catalog.KeyedTopics()
+	ids := l.Catalog.Keys.KeyedTopics()
 	next := pass{from: v.Packed, to: v.Packed, began: began, lastID: w.pass.lastID}
 	outdated := sync.OnceValue(l.Outdated)
 	at, _ := slices.BinarySearch(ids, next.lastID+1) // topics take turns if too many are due
@@ -165,7 +165,7 @@ func (l *leader) planPass(v *catalog.View, t *catalog.Topic, outdated map[string
 	hasDoubled := l.Usage().Topics[t.ID] >= 2*k.Size
 	isWorthIt := isStuck || disk.IsShort || isOverdue || hasDoubled || t.AwaitsPass()
 	if size := uint64(t.Config.RetainSize); isDirty && !isWorthIt && size > 0 { // retention may be waiting for the pass
-		extent, _ := l.Catalog.Extent(*t)
+		extent, _ := l.Catalog.Space.Extent(*t)
 		isWorthIt = extent.Bytes > size+size/4
 	}
 	isAhead := since(k.PassedAt) < -maxClockLead
@@ -175,7 +175,7 @@ func (l *leader) planPass(v *catalog.View, t *catalog.Topic, outdated map[string
 	if !isWanted || l.isDisputed(t, outdated) || !l.areSiblingsIndexed(v, t) {
 		return p, false
 	}
-	end, err := l.Catalog.OffsetFrom(*t, v.Packed)
+	end, err := l.Catalog.Records.OffsetFrom(*t, v.Packed)
 	end = min(end, t.ReadEnd()) // an open value must replace nothing, since it may be aborted (T6)
 	if _, isOutdated := outdated[t.Name]; isOutdated {
 		end = min(end, k.Due) // only what an erasure has asked for goes ahead of the voters' agreement
@@ -316,7 +316,7 @@ func (l *leader) findRemoval(v *catalog.View, run *manifest.Run, work *pack.Task
 		if run.To <= max(due.skipsTo, t.CompactionFloor()) || t.PositionAfter <= run.From {
 			continue
 		}
-		lowest, err := l.Catalog.Lowest(*t)
+		lowest, err := l.Catalog.Records.Lowest(*t)
 		visitors[t.ID] = true
 		if err != nil {
 			unreadable[t.ID] = true

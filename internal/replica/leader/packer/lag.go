@@ -30,7 +30,7 @@ func (l *leader) lagLimits(t *catalog.Topic) (through, horizon record.Offset) {
 // firstAfter returns the first offset of t that was appended at or after cutoff. It fails instead of waiting for the bucket,
 // which would delay flushes. The search starts a download, so a later one succeeds.
 func (l *leader) firstAfter(t *catalog.Topic, cutoff time.Time) (record.Offset, error) {
-	return l.Catalog.OffsetAt(t.NoWait(), cutoff.UnixNano())
+	return l.Catalog.Records.OffsetAt(t.NoWait(), cutoff.UnixNano())
 }
 
 // waitsForLag reports whether t has a compaction_lag, and packed records above its clean offset. The lag then holds its
@@ -39,7 +39,7 @@ func (l *leader) waitsForLag(v *catalog.View, t *catalog.Topic) bool {
 	if t.Config.CompactionLag == 0 {
 		return false
 	}
-	end, err := l.Catalog.OffsetFrom(*t, v.Packed)
+	end, err := l.Catalog.Records.OffsetFrom(*t, v.Packed)
 	return err == nil && end > t.Keys.Clean
 }
 

@@ -88,7 +88,7 @@ func (l *leader) step(ctx context.Context) (again bool) {
 		l.beginTerm(c.Term)
 	}
 	// The hold keeps retention from removing the segments that a flush is reading.
-	hold := l.Catalog.Hold()
+	hold := l.Catalog.Holds.Hold()
 	defer hold.Release()
 	disk := l.Node.Disk()
 	l.takeFlushRequests(hold.View)
@@ -132,7 +132,7 @@ func (l *leader) takeFlushRequests(v *catalog.View) {
 		l.flushes.urgentTo = l.Catalog.NextPosition()
 		l.needsSwap = true // a member's purge needs an entry to end its segment, even with nothing to pack
 	}
-	_, l.keys.needsFlush = l.Catalog.UnpackedKeys()
+	_, l.keys.needsFlush = l.Catalog.Keys.UnpackedKeys()
 	if l.keys.needsFlush && v.Packed >= l.flushes.urgentTo {
 		l.flushes.urgentTo = l.Catalog.NextPosition()
 	}
@@ -208,7 +208,7 @@ func (l *leader) readsBucket(t *task) bool {
 // isBrakeNear reports whether the index of unpacked keys is close to its limit, at which produces to topics with keys
 // must wait for a flush.
 func (p *Packer) isBrakeNear() bool {
-	rows, _ := p.Catalog.UnpackedKeys()
+	rows, _ := p.Catalog.Keys.UnpackedKeys()
 	return rows >= (catalog.KeysToFlush+catalog.MaxUnpackedKeys)/2
 }
 
@@ -309,9 +309,9 @@ func (l *leader) build(work *pack.Task, v *catalog.View, t *task) (manifest.Swap
 		work.Rules = t.frozen.Rules
 		work.Planned = t.frozen.Index
 		useFormat(work, t.format)
-		return l.packs.Flush(work, l.Catalog.UnpackedAsStored(max(v.Packed, t.frozen.LogFloor), t.to, work.Rules), v.Packed, t.to, pack.FlushBytes)
+		return l.packs.Flush(work, l.Catalog.Records.UnpackedAsStored(max(v.Packed, t.frozen.LogFloor), t.to, work.Rules), v.Packed, t.to, pack.FlushBytes)
 	case t.kind == kindFlush:
-		return l.packs.Flush(work, l.Catalog.UnpackedAsStored(v.LogFloor(), t.to, work.Rules), v.Packed, t.to, pack.FlushBytes)
+		return l.packs.Flush(work, l.Catalog.Records.UnpackedAsStored(v.LogFloor(), t.to, work.Rules), v.Packed, t.to, pack.FlushBytes)
 	case t.kind == kindCompact:
 		return l.compact(v, t, work)
 	case t.runs[0].To <= v.Lowest:

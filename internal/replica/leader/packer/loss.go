@@ -135,7 +135,7 @@ func (p *Packer) trimsFor(v *catalog.View, lost []manifest.File) map[string]reco
 			topics, _ := p.Catalog.List() // after an error, the next round tries again
 			for _, t := range topics {
 				isAffected := (t.HasRecords() || t.HasPins()) && t.WithPins().Floor < run.To
-				if end, err := p.Catalog.OffsetFrom(t.WithPins(), run.To); err == nil && isAffected {
+				if end, err := p.Catalog.Records.OffsetFrom(t.WithPins(), run.To); err == nil && isAffected {
 					trims[t.Name] = max(trims[t.Name], end)
 				}
 			}

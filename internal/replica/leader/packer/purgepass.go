@@ -20,7 +20,7 @@ type awaitedPass struct {
 // forcedPasses returns the compactions that erasures of keys have asked for, and that are not finished, by topic.
 func (l *leader) forcedPasses(v *catalog.View) map[uint64]*awaitedPass {
 	passes := make(map[uint64]*awaitedPass)
-	for _, id := range l.Catalog.KeyedTopics() {
+	for _, id := range l.Catalog.Keys.KeyedTopics() {
 		k := l.Catalog.KeysOf(id)
 		if k.IsCleanTo(k.Due) {
 			continue
@@ -28,7 +28,7 @@ func (l *leader) forcedPasses(v *catalog.View) map[uint64]*awaitedPass {
 		// With a compaction_lag, a topic's clean offset stays below Keys.Due long after the erasure's purge has ended.
 		// So only a new erasure counts. Otherwise, with a lag of 30 days, each purge in the next 30 days would wait for
 		// a pass over this topic.
-		if l.Catalog.MayHaveErasureAfter(id, v.Purged) {
+		if l.Catalog.Keys.MayHaveErasureAfter(id, v.Purged) {
 			passes[id] = &awaitedPass{through: k.Due}
 		}
 	}

@@ -53,9 +53,9 @@ func (p *Packer) Report() Report {
 func (p *Packer) report() Report {
 	v := p.Catalog.View()
 	r := Report{Bytes: p.packs.Size(), Reclaimable: p.Usage().Reclaimable(), IsPurging: p.purged.Load() < v.Requested, Bucket: p.reportBucket(v)}
-	r.UnpackedKeys, _ = p.Catalog.UnpackedKeys()
+	r.UnpackedKeys, _ = p.Catalog.Keys.UnpackedKeys()
 	r.KeyMemory = p.packs.KeyMemory() + r.UnpackedKeys*unpackedKeyBytes
-	if bytes, since := p.Catalog.Backlog(); bytes > 0 {
+	if bytes, since := p.Catalog.Space.Backlog(); bytes > 0 {
 		r.Unpacked = int64(bytes)
 		r.UnpackedAge = max(p.Clock().Sub(since), 0)
 	}
@@ -92,7 +92,7 @@ type reporter struct {
 func (r *reporter) step(ctx context.Context) bool {
 	began := time.Now()
 	if u := r.Usage(); u != r.measured {
-		isMeasured := r.Catalog.MeasureSpace(u.View, u.Usage)
+		isMeasured := r.Catalog.Space.Measure(u.View, u.Usage)
 		if isMeasured {
 			r.measured = u
 		}

@@ -42,7 +42,7 @@ type rest struct {
 
 // progressOf returns a number that rises when a pass or a purge may have removed a record of any partition of t.
 func (l *leader) progressOf(v *catalog.View, t *catalog.Topic) uint64 {
-	return v.Purged + l.Catalog.CompactionSum(t.ID)
+	return v.Purged + l.Catalog.Keys.CompactionSum(t.ID)
 }
 
 func (l *leader) isResting(v *catalog.View, t *catalog.Topic) bool {

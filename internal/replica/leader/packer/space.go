@@ -120,7 +120,7 @@ func (e lackError) Error() string {
 // use space that a later deletion needs.
 func (l *leader) sizeFlush(ctx context.Context, v *catalog.View, t *task, space Space) {
 	var keys int64 // small records take less space than their rows
-	keyed := l.Catalog.KeyedTopics()
+	keyed := l.Catalog.Keys.KeyedTopics()
 	if len(keyed) > 0 {
 		keys = pack.NewKeysCost(int64(t.to - v.LogFloor()))
 	}
@@ -210,7 +210,7 @@ func (l *leader) try(ctx context.Context, v *catalog.View, t *trial) error {
 	for from := t.from; from < t.to; {
 		var rows int64
 		s, err := store.Flush(work, func(yield func(*pack.Batch, error) bool) {
-			for b, err := range l.Catalog.UnpackedAsStored(from, t.to, work.Rules) {
+			for b, err := range l.Catalog.Records.UnpackedAsStored(from, t.to, work.Rules) {
 				if !yield(b, err) || err != nil {
 					return
 				}

@@ -225,7 +225,7 @@ func (p *Packer) handle(ctx context.Context, peer string, req *request) (s Statu
 			s.files = nil
 		}
 	case opBackup:
-		s.backup = p.Catalog.AwaitedBackup()
+		s.backup = p.Catalog.Holds.AwaitedBackup()
 	case opFlush:
 		p.FlushSoon()
 	default:

@@ -32,7 +32,7 @@ func (e *TooYoungError) Error() string {
 // CheckFloor returns nil if the newest record below a floor has reached the floor's age. The record may be of any topic,
 // since any topic may get that age before the floor is applied.
 func CheckFloor(c *catalog.Catalog, f entry.Floor, now time.Time) error {
-	appended, exists, err := c.AppendedBefore(f.Position)
+	appended, exists, err := c.Records.AppendedBefore(f.Position)
 	if err != nil || !exists || hasReached(appended, f.Age, now) {
 		return err
 	}
@@ -41,10 +41,10 @@ func CheckFloor(c *catalog.Catalog, f entry.Floor, now time.Time) error {
 
 // CheckRecord returns nil if a record of t has reached an age, or if compaction has removed it.
 func CheckRecord(c *catalog.Catalog, t catalog.Topic, offset record.Offset, age time.Duration, now time.Time) error {
-	if newest := c.TimeIfEvicted(t, offset); newest != 0 && hasReached(newest, age, now) {
+	if newest := c.Records.TimeIfEvicted(t, offset); newest != 0 && hasReached(newest, age, now) {
 		return nil // its whole chunk is old, so retention need not wait for the bucket
 	}
-	appended, holeEnd, err := c.Probe(t, offset)
+	appended, holeEnd, err := c.Records.Probe(t, offset)
 	if err != nil || holeEnd > 0 || hasReached(appended, age, now) {
 		return err
 	}
@@ -67,7 +67,7 @@ func (e *withinSizeError) Error() string {
 
 // checkExcess returns nil if a floor is necessary: with any lower one, t would keep more than limit bytes.
 func checkExcess(c *catalog.Catalog, t catalog.Topic, floor record.Position, limit uint64) error {
-	bytes, err := c.MostBytesFrom(t, floor-1)
+	bytes, err := c.Space.MostBytesFrom(t, floor-1)
 	if err != nil || bytes > limit {
 		return err
 	}
@@ -80,11 +80,11 @@ func checkTopicSize(c *catalog.Catalog, t catalog.Topic, floor record.Position) 
 	if t.Config.Keys == record.KeysNewest && t.Keys.Clean < t.Next {
 		// The records from the clean offset on have not been compacted yet. They do not count towards retain_size, so
 		// the limit rises by their size.
-		clean, _, err := c.Locate(t, t.Keys.Clean)
+		clean, _, err := c.Records.Locate(t, t.Keys.Clean)
 		if err != nil {
 			return err
 		}
-		uncompacted, err := c.BytesFrom(t, clean)
+		uncompacted, err := c.Space.BytesFrom(t, clean)
 		if err != nil {
 			return err
 		}
@@ -161,7 +161,7 @@ func measureTopics(c *catalog.Catalog, v *catalog.View, partitions []*catalog.To
 	unreadable = packed.Unknown
 	bytes := make(map[string]int64)
 	for _, t := range partitions {
-		inLog, err := c.MostBytesFrom(*t, max(floors[t.ID], v.Packed))
+		inLog, err := c.Space.MostBytesFrom(*t, max(floors[t.ID], v.Packed))
 		unreadable = cmp.Or(unreadable, err)
 		bytes[record.BaseTopic(t.Name)] += packed.Topics[t.ID] + int64(inLog)
 	}

@@ -38,7 +38,7 @@ func checkedEntries(ctx context.Context, c *catalog.Catalog, cuts []entry.Cut) (
 		for _, cut := range byTopic[base] {
 			floors[cut.Topic] = max(floors[cut.Topic], cut.Floor)
 		}
-		switch check, err := c.CheckCuts(ctx, base, floors, until); {
+		switch check, err := c.Keys.CheckCuts(ctx, base, floors, until); {
 		case err != nil:
 			return nil, err
 		case check == nil: // the topic is deleted

@@ -184,7 +184,7 @@ func (x *planning) cut(t *catalog.Topic, floor record.Position) {
 }
 
 func (x *planning) bytesFrom(t *catalog.Topic, position record.Position) int64 {
-	n, err := x.Catalog.BytesFrom(*t, position)
+	n, err := x.Catalog.Space.BytesFrom(*t, position)
 	x.note(err)
 	return int64(n)
 }
@@ -199,7 +199,7 @@ func (x *planning) floorForSize(t *catalog.Topic) record.Position {
 	if !t.HasKeys() {
 		return x.floorWithin(t, size)
 	}
-	extent, _ := x.Catalog.Extent(*t) // an estimate, which saves most topics a walk through their runs
+	extent, _ := x.Catalog.Space.Extent(*t) // an estimate, which saves most topics a walk through their runs
 	isNewest := t.Config.Keys == record.KeysNewest
 	// Before a compaction, replaced records would count, and push the only record of another key out.
 	awaitsCompaction := isNewest && (t.Keys.PassedAt == 0 || t.Keys.Clean <= extent.Lowest)
@@ -209,9 +209,9 @@ func (x *planning) floorForSize(t *catalog.Topic) record.Position {
 		return x.floorWithin(t, size)
 	}
 	var dirty uint64
-	clean, _, err := x.Catalog.Locate(*t, t.Keys.Clean)
+	clean, _, err := x.Catalog.Records.Locate(*t, t.Keys.Clean)
 	if err == nil {
-		dirty, err = x.Catalog.BytesFrom(*t, clean)
+		dirty, err = x.Catalog.Space.BytesFrom(*t, clean)
 	}
 	x.note(err)
 	// Without the size of the newer records, the limit would be too strict.
@@ -227,7 +227,7 @@ func (x *planning) floorWithin(t *catalog.Topic, bytes uint64) record.Position {
 	if t.Bytes <= bytes {
 		return t.Floor
 	}
-	floor, err := x.Catalog.FloorWithin(*t, bytes)
+	floor, err := x.Catalog.Space.FloorWithin(*t, bytes)
 	x.note(err)
 	if floor < t.PositionAfter {
 		return floor
@@ -244,7 +244,7 @@ func DeadAge(c *catalog.Catalog, name string) (age time.Duration) {
 	if !isDead {
 		return 0
 	}
-	for q := range c.ConsumersFrom(record.Consumer{Topic: source, Queue: true}) {
+	for q := range c.Consumers.From(record.Consumer{Topic: source, Queue: true}) {
 		if q.Topic != source {
 			break
 		}

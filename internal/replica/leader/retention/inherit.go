@@ -26,7 +26,7 @@ func (l leader) beginTerm(term uint64, now time.Time) {
 		}
 		// Skip a partition whose first record was appended in this term. It was empty before, so no earlier leader can
 		// have reported a start that needs protection.
-		if appended, _, err := c.AppendedBefore(t.Floor + 1); err != nil || appended <= l.followedAt.Load() {
+		if appended, _, err := c.Records.AppendedBefore(t.Floor + 1); err != nil || appended <= l.followedAt.Load() {
 			_, _ = l.ReportStart(t.ID) // a topic that was deleted meanwhile has no start
 		}
 	}
@@ -42,11 +42,11 @@ func (e *Enforcer) noteFollowing() {
 // active consumer group has a cursor. A reader without a group leaves no trace, so it also returns the partitions that
 // have Kafka's settings and were written since that time.
 func usedByKafka(c *catalog.Catalog, since int64) (used []catalog.Topic) {
-	for g := range c.GroupsFrom("") {
+	for g := range c.Consumers.GroupsFrom("") {
 		if g.MemberCount == 0 && g.ActiveAt < since {
 			continue
 		}
-		for _, cursor := range c.CursorsNamed(g.Name) {
+		for _, cursor := range c.Consumers.CursorsNamed(g.Name) {
 			if t, err := c.Find(cursor.Topic); err == nil {
 				used = append(used, t)
 			}

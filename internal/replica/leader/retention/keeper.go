@@ -68,7 +68,7 @@ type keepSurvey struct {
 // and no check by age is due.
 func (k *keeper) check(ctx context.Context, limits Limits, now clock.Time) error {
 	t := &k.topic
-	queues := k.cfg.Catalog.QueuesOf(k.topic.Name)
+	queues := k.cfg.Catalog.Consumers.QueuesOf(k.topic.Name)
 	in := keepInputs{topic: t.Topic, limits: limits}
 	for _, q := range queues {
 		s := q.Jobs.Summary()
@@ -131,10 +131,10 @@ func (k *keeper) nextCheck(now clock.Time) (at time.Time, isNeeded bool) {
 // noteExpiry sets expiresAt to the time at which the record at the floor reaches the age. Records expire in order, so
 // the topic needs no check by age before then.
 func (k *keeper) noteExpiry(floor record.Offset, age time.Duration) {
-	if k.cfg.Catalog.TimeIfEvicted(k.topic, floor) != 0 {
+	if k.cfg.Catalog.Records.TimeIfEvicted(k.topic, floor) != 0 {
 		return // not worth a request to the bucket
 	}
-	if appended, holeEnd, err := k.cfg.Catalog.Probe(k.topic, floor); err == nil && holeEnd == 0 {
+	if appended, holeEnd, err := k.cfg.Catalog.Records.Probe(k.topic, floor); err == nil && holeEnd == 0 {
 		k.expiresAt = time.Unix(0, appended).Add(age)
 	}
 }
@@ -146,7 +146,7 @@ func (k *keeper) survey(queues []*machine.Consumer) (_ *keepSurvey, err error) {
 	for _, q := range queues {
 		s.queues = append(s.queues, q.Jobs.Clone())
 	}
-	s.floor.Offset, err = c.Lowest(t)
+	s.floor.Offset, err = c.Records.Lowest(t)
 	if err != nil {
 		return nil, err
 	}
@@ -156,8 +156,8 @@ func (k *keeper) survey(queues []*machine.Consumer) (_ *keepSurvey, err error) {
 	}
 	var errs [5]error
 	var fresh uint64
-	s.readable, errs[0] = c.BytesFrom(t, t.Floor)
-	fresh, errs[1] = c.BytesFrom(t, s.limit.Position)
+	s.readable, errs[0] = c.Space.BytesFrom(t, t.Floor)
+	fresh, errs[1] = c.Space.BytesFrom(t, s.limit.Position)
 	s.held, errs[2] = k.unfinished.BytesBelow(c, t, s.queues, s.limit.Offset)
 	s.pinned, errs[3] = k.pinned.BytesBelow(c, t, s.queues, s.floor.Offset)
 	if slices.ContainsFunc(s.queues, func(q *jobs.Table) bool { return q.Summary().Counts[jobs.Dead] > 0 }) {
@@ -171,7 +171,7 @@ func (k *keeper) survey(queues []*machine.Consumer) (_ *keepSurvey, err error) {
 func (k *keeper) boundaryAt(offset record.Offset) (b entry.Boundary, err error) {
 	b = entry.Boundary{Position: k.topic.PositionAfter, Offset: offset}
 	if offset < k.topic.Next {
-		b.Position, _, err = k.cfg.Catalog.Locate(k.topic, offset)
+		b.Position, _, err = k.cfg.Catalog.Records.Locate(k.topic, offset)
 	}
 	return b, err
 }
@@ -231,7 +231,7 @@ func (k *keeper) raiseFloor(ctx context.Context, s *keepSurvey, limits Limits, n
 		return err
 	}
 	floors := map[uint64]record.Position{t.ID: to.Position}
-	check, err := k.cfg.Catalog.CheckCuts(ctx, record.BaseTopic(t.Name), floors, time.Now().Add(catalog.IndexPatience))
+	check, err := k.cfg.Catalog.Keys.CheckCuts(ctx, record.BaseTopic(t.Name), floors, time.Now().Add(catalog.IndexPatience))
 	if err != nil {
 		return err
 	}
@@ -261,13 +261,13 @@ func (k *keeper) admit(s *keepSurvey, offset record.Offset) (record.Offset, erro
 	case floor <= t.Floor:
 		return s.floor.Offset, nil
 	}
-	admitted, err := k.cfg.Catalog.OffsetFrom(t, floor)
+	admitted, err := k.cfg.Catalog.Records.OffsetFrom(t, floor)
 	return min(admitted, offset), err
 }
 
 // offsetByAge returns the offset to which a limit on age raises the floor, or from if that is higher.
 func (k *keeper) offsetByAge(s *keepSurvey, from record.Offset, age time.Duration, now clock.Time) (record.Offset, error) {
-	young, err := k.cfg.Catalog.OffsetAt(k.topic, now.Cutoff(age).UnixNano())
+	young, err := k.cfg.Catalog.Records.OffsetAt(k.topic, now.Cutoff(age).UnixNano())
 	if err != nil {
 		return from, err
 	}
@@ -289,10 +289,10 @@ func (k *keeper) offsetByAge(s *keepSurvey, from record.Offset, age time.Duratio
 }
 
 func (k *keeper) isFromFuture(offset record.Offset, now clock.Time) bool {
-	if newest := k.cfg.Catalog.TimeIfEvicted(k.topic, offset); newest != 0 {
+	if newest := k.cfg.Catalog.Records.TimeIfEvicted(k.topic, offset); newest != 0 {
 		return newest > now.Future().UnixNano()
 	}
-	appended, _, err := k.cfg.Catalog.Probe(k.topic, offset)
+	appended, _, err := k.cfg.Catalog.Records.Probe(k.topic, offset)
 	return err == nil && appended > now.Future().UnixNano()
 }
 
@@ -306,7 +306,7 @@ func (k *keeper) offsetPastFuture(from record.Offset, age time.Duration, now clo
 	if !isRaised {
 		return from, nil
 	}
-	to, err := k.cfg.Catalog.OffsetFrom(k.topic, floor)
+	to, err := k.cfg.Catalog.Records.OffsetFrom(k.topic, floor)
 	return max(from, to), err
 }
 
@@ -323,7 +323,7 @@ func (k *keeper) offsetWithin(s *keepSurvey, size uint64) (record.Offset, error)
 	// Aim a 64th below the size. Without that margin, each check might free only a few records, and many would follow.
 	reserved := min(s.pinned+size/64, size)
 	view := k.cfg.Catalog.View()
-	position, err := k.cfg.Catalog.FloorWithin(k.topic, size-reserved)
+	position, err := k.cfg.Catalog.Space.FloorWithin(k.topic, size-reserved)
 	if err == nil && position > k.topic.Floor {
 		err = checkExcess(k.cfg.Catalog, k.topic, position, size-reserved)
 	}
@@ -334,7 +334,7 @@ func (k *keeper) offsetWithin(s *keepSurvey, size uint64) (record.Offset, error)
 	if err != nil {
 		return 0, err
 	}
-	return k.cfg.Catalog.OffsetFrom(k.topic, position)
+	return k.cfg.Catalog.Records.OffsetFrom(k.topic, position)
 }
 
 // forgetDead drops the oldest dead jobs if the topic would exceed its size even without any finished job. That unpins

@@ -96,7 +96,7 @@ func (p *pool) countCompression() {
 	for _, t := range p.compressed {
 		floors[t.ID] = max(t.Floor, p.view.LogFloor())
 	}
-	shares, err := p.Catalog.StoredShares(floors)
+	shares, err := p.Catalog.Space.StoredShares(floors)
 	p.note(err)
 	for _, t := range p.compressed {
 		t.share = shares[t.ID]

@@ -77,8 +77,8 @@ func (s *starts) admit(by mechanism, limits Limits, cut entry.Cut) record.Positi
 	}
 	floor := d.waitsAt
 	if d != last || d.waitingBytes > share { // an idle partition is measured once
-		withWaiting, errWaiting := s.catalog.MostBytesFrom(t, d.waitsAt)
-		kept, errKept := s.catalog.MostBytesFrom(t, cut.Floor)
+		withWaiting, errWaiting := s.catalog.Space.MostBytesFrom(t, d.waitsAt)
+		kept, errKept := s.catalog.Space.MostBytesFrom(t, cut.Floor)
 		if errWaiting != nil || errKept != nil {
 			return cut.Floor // records of unknown size could fill the disk
 		}
@@ -86,7 +86,7 @@ func (s *starts) admit(by mechanism, limits Limits, cut entry.Cut) record.Positi
 		if d.waitingBytes > share {
 			// Too many bytes would wait, so the floor passes the oldest reported starts after all. If the search fails,
 			// the floor stays too low, and the next round tries again.
-			within, _ := s.catalog.FloorWithin(t, kept+share)
+			within, _ := s.catalog.Space.FloorWithin(t, kept+share)
 			floor = min(max(within, floor), cut.Floor)
 		}
 	}

@@ -80,13 +80,13 @@ func (g *Guard) topicToTrim(blocking, missing uint64) string {
 	}
 	topics := g.Catalog
 	holdsEnough := func(t catalog.Topic) bool {
-		extent, _ := topics.Extent(t) // an estimate suffices
+		extent, _ := topics.Space.Extent(t) // an estimate suffices
 		return extent.Stored >= missing
 	}
 	if t, err := topics.FindID(blocking); blocking != 0 && err == nil && holdsEnough(t) {
 		return t.Name
 	}
-	if t, ok := topics.Holder(); ok && holdsEnough(t) {
+	if t, ok := topics.Space.Holder(); ok && holdsEnough(t) {
 		return t.Name
 	}
 	return ""

@@ -49,7 +49,7 @@ func (x Groups) Run(ctx context.Context, n lead.Node) {
 
 func (x Groups) sweep(ctx context.Context, n lead.Node) (err error) {
 	isFull := false
-	for g := range n.Catalog().GroupsFrom("") {
+	for g := range n.Catalog().Consumers.GroupsFrom("") {
 		switch {
 		case !x.HasSpace():
 			// A full disk refuses commits and joins, so groups only seem idle.
@@ -74,7 +74,7 @@ func (x Groups) sweep(ctx context.Context, n lead.Node) (err error) {
 // expire deletes a group without members, if it has been idle for long enough. The state machine checks that again.
 func (x Groups) expire(ctx context.Context, n lead.Node, g *catalog.KafkaGroup) error {
 	d := entry.GroupDeletion{Name: g.Name, Version: g.Version, WithGroup: true}
-	hasCursors := len(n.Catalog().CursorsNamed(g.Name)) > 0
+	hasCursors := len(n.Catalog().Consumers.CursorsNamed(g.Name)) > 0
 	age := unusedGroupAge
 	if hasCursors {
 		age = groupAge
@@ -105,7 +105,7 @@ func (x Groups) expire(ctx context.Context, n lead.Node, g *catalog.KafkaGroup) 
 
 // expirableCursors returns the cursors that go with a group. A mirror's copies follow their source instead.
 func expirableCursors(c *catalog.Catalog, group string) (cursors []*machine.Consumer) {
-	kafkas, _ := c.CursorsByOwner(group)
+	kafkas, _ := c.Consumers.CursorsByOwner(group)
 	for _, k := range kafkas {
 		if t, err := c.Find(k.Topic); err == nil && !t.IsCopy() {
 			cursors = append(cursors, k)

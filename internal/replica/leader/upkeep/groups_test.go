@@ -91,7 +91,7 @@ func (l *groupLeader) commit(topics ...string) {
 }
 
 func (l *groupLeader) change(c entry.GroupChange) {
-	g, _, _ := l.topics.Group("g")
+	g, _, _ := l.topics.Consumers.Group("g")
 	c.Name = "g"
 	c.Version = g.Version
 	c.Time = l.Now().Stamp.UnixNano()
@@ -107,7 +107,7 @@ func (l *groupLeader) after(wait time.Duration, want string) {
 	l.t.Helper()
 	time.Sleep(wait)
 	var topics string
-	for _, c := range l.topics.CursorsNamed("g") {
+	for _, c := range l.topics.Consumers.CursorsNamed("g") {
 		topics += c.Topic
 	}
 	require.Equal(l.t, want, topics)
@@ -152,7 +152,7 @@ func TestAGroupWithoutCursorsGoesSoon(t *testing.T) {
 		l.change(entry.GroupChange{})
 		for _, want := range []bool{true, false} {
 			time.Sleep(unusedGroupAge)
-			_, exists, _ := l.topics.Group("g")
+			_, exists, _ := l.topics.Consumers.Group("g")
 			require.Equal(l.t, want, exists)
 		}
 	})

@@ -100,9 +100,9 @@ func TestGrowthAloneIsMeasuredLikeAllTopics(t *testing.T) {
 		n.apply(write(1, fmt.Sprint("t", i)))
 	}
 	measure := func(packed *pack.Usage) string {
-		require.True(t, n.MeasureSpace(n.View(), packed))
-		holder, _ := n.Holder()
-		bytes, _ := n.Backlog()
+		require.True(t, n.Space.Measure(n.View(), packed))
+		holder, _ := n.Space.Holder()
+		bytes, _ := n.Space.Backlog()
 		return fmt.Sprint(holder.Name, " ", bytes)
 	}
 	packed := new(pack.Usage)

@@ -1,5 +1,5 @@
-// Package catalog shows the topics of one node to its readers. It finds a topic by name, reads it by
-// offset, by position ([Reader]) or by key, and wakes the readers that wait at its end. It belongs to the replica's store layer.
+// Package catalog shows the topics of one node to its readers. A [Catalog] finds a topic by name, and wakes the readers
+// that wait at its end. Its parts have the other jobs: [Records], [Keys], [Consumers], [Space] and [Holds].
 //
 // The state machine knows where each topic ends, and the log knows which records are readable. The catalog
 // copies the machine's topics and shows them only as far as the log is readable, so a reader waits neither
@@ -9,9 +9,7 @@
 //	c.Stage(m, changes)   // before the log publishes what m has accepted
 //	log.Publish(accepted) // the one step in which records of all topics appear
 //	c.Wake()
-//	c.ShowConsumers(m, touched)
-//
-// Not promised to importers outside this repository.
+//	c.Consumers.Show(m, touched)
 package catalog
 
 import (
@@ -68,16 +66,23 @@ type Topic struct {
 	patience   pack.Patience
 }
 
-// Catalog holds the topics of one node. All methods may be called concurrently, except that only one goroutine at a
-// time may call Load, Stage and Wake.
+// Catalog is one node's view of the replicated state. All methods may be called concurrently, except that only one
+// goroutine at a time may call Load, Stage and Wake.
+//
+// The parts share mu, so that a reader gets a topic with the consumers and the keys of the same moment.
 type Catalog struct {
+	Records   Records
+	Keys      Keys
+	Consumers Consumers
+	Space     Space
+	Holds     Holds
+
 	// Packs is set before the first use. It may stay nil if nothing is ever packed.
 	Packs *pack.Store
 	// MinFormat is set before the first use too. Below it, readers get ErrRestoring.
 	MinFormat int
 
 	view    atomic.Pointer[View] // written under mu
-	space   atomic.Pointer[space]
 	log     Log
 	format  atomic.Int32 // written under mu
 	version atomic.Uint64
@@ -85,7 +90,6 @@ type Catalog struct {
 	rules   atomic.Uint64 // see RulesVersion
 
 	creators creatorNames
-	tails    keyTails
 
 	bareCalls bareCalls
 
@@ -94,36 +98,29 @@ type Catalog struct {
 	mu           sync.RWMutex // guards all below; never held across a write to the disk
 	summary      machine.Summary
 	shares       shares
-	owners       machine.Owners // of the queues below
-	applied      uint64         // the index of the newest staged entry
-	bytes        uint64         // total size of the applied entries
+	applied      uint64 // the index of the newest staged entry
+	bytes        uint64 // total size of the applied entries
 	links        []machine.Link
 	nextID       uint64 // summary.NextID, as of the last Wake
 	slots        map[string]*slot
 	laterSlots   int // how many of the slots are partitions other than 0
 	byID         map[uint64]*slot
-	withKeysByID map[uint64]struct{}   // the ids of the topics with keys
 	withOpenByID map[uint64]struct{}   // the ids of the partitions with open records
 	largestParts map[string]int        // by the bare name; see LargestPart
 	names        *btree.BTreeG[string] // the keys of slots
 	floors       machine.FloorIndex
-	consumers    *consumerTree // each has its topic in slots
-	queues       *consumerTree // those consumers that are queues
-	groups       groupIndex
-	watches      partitionWatches
 	readerWaits  readerWaits
 	journal      journal
 	// The slots describe the log if it ends at one of these two positions.
 	published, staged record.Position
 	written           []write     // the topics that the staged batches extend
 	isOutrun          bool        // the packs may lack records that a topic has at the published position; see Stage
-	changes           uint64      // summary.Changes, as of the last ShowConsumers
+	changes           uint64      // summary.Changes, as of the last Consumers.Show
 	changed           wait.Signal // fired by Load, when the changes field rises, and when isOutrun ends
-	isApplying        bool        // from Begin to ShowConsumers, the consumers may be older than the topics
+	isApplying        bool        // from Begin to Consumers.Show, the consumers may be older than the topics
 	shown             wait.Signal // fired when isApplying becomes false
 	closed            bool
 
-	holds     []*Hold
 	lateStart record.Position // see AcceptLateStart
 }
 
@@ -136,7 +133,7 @@ type slot struct {
 
 	erasedAt uint64 // an index at or after the topic's newest erasure
 
-	cursors, queues int32 // how many it has in Catalog.consumers
+	cursors, queues int32 // how many it has in Catalog.Consumers
 
 	noted  Bookmark // after its last row in the journal
 	scopes Scope    // of that row
@@ -154,13 +151,16 @@ const degree = 32 // of the B-trees
 func New(log Log) *Catalog {
 	c := &Catalog{
 		log: log, slots: make(map[string]*slot), byID: make(map[uint64]*slot), names: btree.NewOrderedG[string](degree),
-		floors: machine.NewFloorIndex(), consumers: newConsumerTree(), queues: newConsumerTree(), withKeysByID: make(map[uint64]struct{}),
-		groups: newGroupIndex(), withOpenByID: make(map[uint64]struct{}),
-		tails: keyTails{byTopic: make(map[uint64]*keyTail), work: make(chan struct{}, 1)},
+		floors: machine.NewFloorIndex(), withOpenByID: make(map[uint64]struct{}),
 	}
+	c.Records = Records{c: c}
+	c.Keys = Keys{c: c, topicIDs: make(map[uint64]struct{}), tails: keyTails{byTopic: make(map[uint64]*keyTail), work: make(chan struct{}, 1)}}
+	c.Consumers = Consumers{c: c, all: newConsumerTree(), queues: newConsumerTree(), groups: newGroupIndex()}
+	c.Space = Space{c: c}
+	c.Holds = Holds{c: c}
 	c.journal.reset()
 	c.view.Store(new(View))
-	c.space.Store(new(space))
+	c.Space.measured.Store(new(space))
 	return c
 }
 

@@ -57,7 +57,7 @@ func (n *node) stage(entries ...[]byte) (publish func()) {
 func (n *node) apply(entries ...[]byte) {
 	n.stage(entries...)()
 	n.Wake()
-	n.ShowConsumers(n.m, n.touched)
+	n.Consumers.Show(n.m, n.touched)
 }
 
 func (n *node) find(name string) catalog.Topic {
@@ -105,9 +105,9 @@ func TestARewindCountsAsAChangeOnceItIsVisible(t *testing.T) {
 		n.stage(entry.ChangeConsumer(entry.ConsumerChange{Op: entry.Rewind, Progress: entry.Progress{Consumer: name, Next: next}}))()
 		n.Wake()
 		require.Equal(t, before, n.Changes())
-		n.ShowConsumers(n.m, map[record.Consumer]struct{}{name: {}})
+		n.Consumers.Show(n.m, map[record.Consumer]struct{}{name: {}})
 		require.Equal(t, before+1, n.Changes())
-		require.Equal(t, next, n.Consumers()[0].Next)
+		require.Equal(t, next, n.Consumers.List()[0].Next)
 	}
 }
 
@@ -139,7 +139,7 @@ func TestTheDefaultTopicKeepsItsOffsetsWhenTopicsAreEnabled(t *testing.T) {
 	topic, room := n.find("default"), func(n int) []byte { return make([]byte, n) }
 	var positions []record.Position
 	for offset := record.Offset(1); offset < topic.Next; {
-		batches, err := n.Read(topic, offset, 1<<20, room)
+		batches, err := n.Records.Read(topic, offset, 1<<20, room)
 		require.NoError(t, err)
 		for _, b := range batches {
 			positions, offset = append(positions, b.Position), b.Next()
@@ -147,11 +147,11 @@ func TestTheDefaultTopicKeepsItsOffsetsWhenTopicsAreEnabled(t *testing.T) {
 	}
 	require.Equal(t, []record.Position{1, 4, 6}, positions)
 	for _, offset := range []record.Offset{0, 4} {
-		_, err := n.Read(topic, offset, 1, room)
+		_, err := n.Records.Read(topic, offset, 1, room)
 		require.Equal(t, &commitlog.OutOfRangeError{Offset: uint64(offset), Lowest: 1, Next: 4}, err)
 	}
 	for time, want := range map[int64]record.Offset{5: 1, 20: 1, 25: 2, 45: 3, 55: 4} {
-		offset, err := n.OffsetAt(topic, time)
+		offset, err := n.Records.OffsetAt(topic, time)
 		require.NoError(t, err)
 		require.Equal(t, want, offset, "at %d", time)
 	}

@@ -5,16 +5,16 @@ import (
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
-// ConsumerInEach returns the consumer of each partition that has it, for a name with a bare topic. They are of one moment, so a
+// InEach returns the consumer of each partition that has it, for a name with a bare topic. They are of one moment, so a
 // change of all partitions shows in all of them or in none.
-func (c *Catalog) ConsumerInEach(name record.Consumer) []*machine.Consumer {
-	c.mu.RLock()
-	defer c.mu.RUnlock()
-	partitions := c.rowNames(name.Topic)
+func (cs *Consumers) InEach(name record.Consumer) []*machine.Consumer {
+	cs.c.mu.RLock()
+	defer cs.c.mu.RUnlock()
+	partitions := cs.c.rowNames(name.Topic)
 	all := make([]*machine.Consumer, 0, len(partitions))
 	for _, partition := range partitions {
 		name.Topic = partition
-		if s, exists := c.consumers.Get(namedConsumer{name: name}); exists {
+		if s, exists := cs.all.Get(namedConsumer{name: name}); exists {
 			all = append(all, s.state)
 		}
 	}

@@ -12,6 +12,17 @@ import (
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
+// Consumers shows the cursors, the queues and Kafka's consumer groups, and wakes those who wait for one to change.
+type Consumers struct {
+	c *Catalog // its mu guards all below
+
+	all     *consumerTree  // each has its topic in the catalog
+	queues  *consumerTree  // those that are queues
+	owners  machine.Owners // of the queues
+	groups  groupIndex
+	watches partitionWatches
+}
+
 // consumerSlot is a cursor or a queue in the catalog.
 type consumerSlot struct {
 	state   *machine.Consumer // immutable
@@ -30,32 +41,32 @@ func newConsumerTree() *consumerTree {
 	return btree.NewG(degree, func(a, b namedConsumer) bool { return a.name.CompareListed(b.name) < 0 })
 }
 
-// ShowConsumers copies the named consumers from m, which makes their state visible to readers. The caller calls it
+// Show copies the named consumers from m, which makes their state visible to readers. The caller calls it
 // after every Wake. In that order no consumer is ahead of its topic, and a consumed record does not appear finished
 // before the records that were produced together with its Done mark are readable.
-func (c *Catalog) ShowConsumers(m *machine.Machine, names map[record.Consumer]struct{}) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+func (cs *Consumers) Show(m *machine.Machine, names map[record.Consumer]struct{}) {
+	cs.c.mu.Lock()
+	defer cs.c.mu.Unlock()
 	for name := range names {
-		c.show(name, m.Consumer(name))
+		cs.show(name, m.Consumer(name))
 	}
-	c.showChanges()
-	c.version.Store(m.Applied)
-	c.isApplying = false
-	c.shown.Fire()
+	cs.c.showChanges()
+	cs.c.version.Store(m.Applied)
+	cs.c.isApplying = false
+	cs.c.shown.Fire()
 }
 
-// clearConsumers removes all consumers; mu is held.
-func (c *Catalog) clearConsumers() {
-	for k, ok := c.consumers.Max(); ok; k, ok = c.consumers.Max() {
-		c.show(k.name, nil)
+// clear removes all consumers; mu is held.
+func (cs *Consumers) clear() {
+	for k, ok := cs.all.Max(); ok; k, ok = cs.all.Max() {
+		cs.show(k.name, nil)
 	}
 }
 
 // show replaces one consumer, or removes it if state is nil; mu is held.
-func (c *Catalog) show(name record.Consumer, state *machine.Consumer) {
-	c.watches.noteConsumer(name, state)
-	s, exists := c.consumers.Get(namedConsumer{name: name})
+func (cs *Consumers) show(name record.Consumer, state *machine.Consumer) {
+	cs.watches.noteConsumer(name, state)
+	s, exists := cs.all.Get(namedConsumer{name: name})
 	var old *machine.Consumer
 	if exists {
 		old = s.state
@@ -65,47 +76,47 @@ func (c *Catalog) show(name record.Consumer, state *machine.Consumer) {
 		}
 	}
 	if name.Queue {
-		c.owners.Replace(old, state)
+		cs.owners.Replace(old, state)
 	}
 	switch {
 	case state == nil && !exists:
 	case state == nil:
-		c.countConsumer(name, -1)
-		c.consumers.Delete(s)
-		c.treeOfKind(name).Delete(s)
+		cs.countConsumer(name, -1)
+		cs.all.Delete(s)
+		cs.treeOfKind(name).Delete(s)
 	case !exists:
-		c.countConsumer(name, 1)
+		cs.countConsumer(name, 1)
 		s = namedConsumer{state.Consumer, &consumerSlot{state: state}}
-		c.consumers.ReplaceOrInsert(s)
-		c.treeOfKind(name).ReplaceOrInsert(s)
+		cs.all.ReplaceOrInsert(s)
+		cs.treeOfKind(name).ReplaceOrInsert(s)
 	default:
 		s.state = state
 	}
-	if topic := c.slots[name.Topic]; topic != nil {
-		c.journal.note(topic)
+	if topic := cs.c.slots[name.Topic]; topic != nil {
+		cs.c.journal.note(topic)
 		if name.Queue && topic.staged.HasPins() {
-			c.rules.Add(1)
+			cs.c.rules.Add(1)
 		}
 	}
 	// The age of dead letters depends on which queues their topic has.
 	if name.Queue && (!exists || state == nil) {
-		if letters := c.slots[name.Topic+record.DeadSuffix]; letters != nil {
-			c.journal.note(letters)
+		if letters := cs.c.slots[name.Topic+record.DeadSuffix]; letters != nil {
+			cs.c.journal.note(letters)
 		}
 	}
 }
 
 // treeOfKind returns the tree that has only the queues, or only the cursors.
-func (c *Catalog) treeOfKind(name record.Consumer) *consumerTree {
+func (cs *Consumers) treeOfKind(name record.Consumer) *consumerTree {
 	if name.Queue {
-		return c.queues
+		return cs.queues
 	}
-	return c.groups.cursors
+	return cs.groups.cursors
 }
 
 // countConsumer adds to the count of name's kind in its topic; mu is held.
-func (c *Catalog) countConsumer(name record.Consumer, delta int32) {
-	switch s := c.slots[name.Topic]; {
+func (cs *Consumers) countConsumer(name record.Consumer, delta int32) {
+	switch s := cs.c.slots[name.Topic]; {
 	case s == nil: // the topic is being removed
 	case name.Queue:
 		s.queues += delta
@@ -114,21 +125,21 @@ func (c *Catalog) countConsumer(name record.Consumer, delta int32) {
 	}
 }
 
-// CountConsumers returns how many cursors and queues a topic has.
-func (c *Catalog) CountConsumers(topic string) (cursors, queues int32) {
-	c.mu.RLock()
-	defer c.mu.RUnlock()
-	if s := c.slots[topic]; s != nil {
+// Count returns how many cursors and queues a topic has.
+func (cs *Consumers) Count(topic string) (cursors, queues int32) {
+	cs.c.mu.RLock()
+	defer cs.c.mu.RUnlock()
+	if s := cs.c.slots[topic]; s != nil {
 		return s.cursors, s.queues
 	}
 	return 0, 0
 }
 
-// ConsumersOf returns the cursors and queues of a topic, sorted. They are immutable but for their Jobs.
-func (c *Catalog) ConsumersOf(topic string) (list []*machine.Consumer) {
-	c.mu.RLock()
-	defer c.mu.RUnlock()
-	c.consumers.AscendGreaterOrEqual(namedConsumer{name: record.Consumer{Topic: topic}}, func(k namedConsumer) bool {
+// Of returns the cursors and queues of a topic, sorted. They are immutable but for their Jobs.
+func (cs *Consumers) Of(topic string) (list []*machine.Consumer) {
+	cs.c.mu.RLock()
+	defer cs.c.mu.RUnlock()
+	cs.all.AscendGreaterOrEqual(namedConsumer{name: record.Consumer{Topic: topic}}, func(k namedConsumer) bool {
 		if k.name.Topic != topic {
 			return false
 		}
@@ -139,13 +150,13 @@ func (c *Catalog) ConsumersOf(topic string) (list []*machine.Consumer) {
 }
 
 // dropConsumers removes the consumers of a topic in the step that removes the topic; mu is held.
-func (c *Catalog) dropConsumers(topic string) {
+func (cs *Consumers) dropConsumers(topic string) {
 	for {
-		first := copyConsumers(c.consumers, record.Consumer{Topic: topic}, 1)
+		first := copyConsumers(cs.all, record.Consumer{Topic: topic}, 1)
 		if len(first) == 0 || first[0].Topic != topic {
 			return
 		}
-		c.show(first[0].Consumer, nil)
+		cs.show(first[0].Consumer, nil)
 	}
 }
 
@@ -165,26 +176,26 @@ type ConsumerView struct {
 	Grew <-chan struct{}
 }
 
-// Consumer returns a cursor or a queue with its topic. Its errors are those of FindForClient, and a
+// Find returns a cursor or a queue with its topic. Its errors are those of FindForClient, and a
 // *record.InvalidError for a mirror's copy.
-func (c *Catalog) Consumer(name record.Consumer) (ConsumerView, error) {
-	c.lockReadable(&c.mu)
-	defer c.mu.Unlock()
-	t, err := c.find(name.Topic)
+func (cs *Consumers) Find(name record.Consumer) (ConsumerView, error) {
+	cs.c.lockReadable(&cs.c.mu)
+	defer cs.c.mu.Unlock()
+	t, err := cs.c.find(name.Topic)
 	t = t.SeenBy(name)
 	if t.IsCopy() {
 		err = refuseCopy(name)
 	}
-	if refusal := c.checkRestore(name.Topic); refusal != nil {
+	if refusal := cs.c.checkRestore(name.Topic); refusal != nil {
 		err = refusal
 	}
-	s, exists := c.consumers.Get(namedConsumer{name: name})
+	s, exists := cs.all.Get(namedConsumer{name: name})
 	if err != nil || !exists {
 		return ConsumerView{Topic: t}, err
 	}
-	quota := c.owners.Quota(&c.summary, s.state)
-	isUsed := s.state.Committed.IsLast && c.groups.rows[name.Name].MemberCount > 0
-	return ConsumerView{t, s.state, quota, c.summary.Format, isUsed, s.changed.Next(), s.moved.Next(), c.slots[name.Topic].grew.Next()}, nil
+	quota := cs.owners.Quota(&cs.c.summary, s.state)
+	isUsed := s.state.Committed.IsLast && cs.groups.rows[name.Name].MemberCount > 0
+	return ConsumerView{t, s.state, quota, cs.c.summary.Format, isUsed, s.changed.Next(), s.moved.Next(), cs.c.slots[name.Topic].grew.Next()}, nil
 }
 
 // IsCommit reports whether a Kafka group has created the cursor, or has moved it last.
@@ -201,18 +212,18 @@ type Lag struct {
 const maxLagHoles = 64
 
 // Lag returns the lag of a consumer at the time now. It needs no bucket: an evicted record gets the age of the newest in its chunk.
-func (c *Catalog) Lag(consumer *machine.Consumer, now time.Time) (Lag, error) {
-	t, err := c.Find(consumer.Topic)
+func (cs *Consumers) Lag(consumer *machine.Consumer, now time.Time) (Lag, error) {
+	t, err := cs.c.Find(consumer.Topic)
 	if err != nil || consumer.FirstOpen() >= t.Next {
 		return Lag{}, err
 	}
 	t = t.SeenBy(consumer.Consumer).with(pack.NoRequest)
-	lowest, err := c.EstimateLowest(t)
+	lowest, err := cs.c.Records.EstimateLowest(t)
 	first, count := consumer.Unfinished(lowest, t.Next)
 	_, all := consumer.Unfinished(0, t.Next)
 	gone := all - count
 	for passed := 0; err == nil && count > 0 && t.AllowsHoles() && passed < maxLagHoles; passed++ {
-		_, holeEnd, _ := c.Probe(t, first) // an error recurs below
+		_, holeEnd, _ := cs.c.Records.Probe(t, first) // an error recurs below
 		if holeEnd == 0 {
 			break
 		}
@@ -226,7 +237,7 @@ func (c *Catalog) Lag(consumer *machine.Consumer, now time.Time) (Lag, error) {
 		if j.Offset >= t.Next {
 			continue
 		}
-		appended, holeEnd, err := c.Probe(t, j.Offset)
+		appended, holeEnd, err := cs.c.Records.Probe(t, j.Offset)
 		if k := evictedChunk(err); k != nil {
 			appended = k.Newest
 		} else if err != nil {
@@ -241,9 +252,9 @@ func (c *Catalog) Lag(consumer *machine.Consumer, now time.Time) (Lag, error) {
 
 // AppendedBy returns a time by which a packed record was appended: that of the newest in its chunk. It reads only indexes.
 // ok is false if they lack the record.
-func (c *Catalog) AppendedBy(t Topic, offset record.Offset) (_ time.Time, ok bool) {
-	runs := c.View().Runs.Between(t.Floor, t.PositionAfter)
-	if k := c.Packs.ChunkAt(runs, t.ID, offset); k != nil {
+func (rs *Records) AppendedBy(t Topic, offset record.Offset) (_ time.Time, ok bool) {
+	runs := rs.c.View().Runs.Between(t.Floor, t.PositionAfter)
+	if k := rs.c.Packs.ChunkAt(runs, t.ID, offset); k != nil {
 		return time.Unix(0, k.Newest), true
 	}
 	return time.Time{}, false
@@ -263,11 +274,11 @@ func oldestJobs(c *machine.Consumer, first record.Offset) (oldest []jobs.Job) {
 }
 
 // PinnedJobs returns how many unfinished jobs the queues of t have below its floor.
-func (c *Catalog) PinnedJobs(t Topic) (total uint64) {
+func (cs *Consumers) PinnedJobs(t Topic) (total uint64) {
 	if !t.HasPins() {
 		return 0
 	}
-	for q := range c.ConsumersFrom(record.Consumer{Topic: t.Name, Queue: true}) {
+	for q := range cs.From(record.Consumer{Topic: t.Name, Queue: true}) {
 		if q.Topic != t.Name {
 			break
 		}

@@ -40,17 +40,17 @@ const (
 //
 // The result is nil unless the topic has keys and partitions, and the cluster has format 5. If the index stays unreadable until
 // the given time, the check assumes that every key is affected.
-func (c *Catalog) CheckCuts(ctx context.Context, base string, floors map[uint64]record.Position, until time.Time) (*entry.CutCheck, error) {
-	first, err := c.Find(base)
+func (ks *Keys) CheckCuts(ctx context.Context, base string, floors map[uint64]record.Position, until time.Time) (*entry.CutCheck, error) {
+	first, err := ks.c.Find(base)
 	if errors.Is(err, ErrNotFound) {
 		return nil, nil // the state machine refuses the cut
 	}
-	if err != nil || !first.HasPartitionedKeys() || c.Format() < entry.Format5 {
+	if err != nil || !first.HasPartitionedKeys() || ks.c.Format() < entry.Format5 {
 		return nil, err
 	}
 	for attempt := 1; ; attempt++ {
 		isLate := !time.Now().Before(until)
-		check, err := c.tryCutCheck(ctx, first.ID, floors, isLate && attempt >= minCutAttempts)
+		check, err := ks.tryCutCheck(ctx, first.ID, floors, isLate && attempt >= minCutAttempts)
 		switch {
 		case ctx.Err() != nil:
 			return nil, context.Cause(ctx)
@@ -65,8 +65,8 @@ func (c *Catalog) CheckCuts(ctx context.Context, base string, floors map[uint64]
 }
 
 // tryCutCheck makes one attempt. The last one does without an index that it cannot read.
-func (c *Catalog) tryCutCheck(ctx context.Context, id uint64, floors map[uint64]record.Position, isLast bool) (*entry.CutCheck, error) {
-	k, err := c.wholeKeysOf(id)
+func (ks *Keys) tryCutCheck(ctx context.Context, id uint64, floors map[uint64]record.Position, isLast bool) (*entry.CutCheck, error) {
+	k, err := ks.wholeKeysOf(id)
 	if err != nil {
 		return nil, err
 	}
@@ -238,7 +238,7 @@ func doubtAt(found map[uint64]foundDoubt, r *pack.KeyRow) {
 
 func doubtAll(found map[uint64]foundDoubt, span keySpan) {
 	d := found[span.ID]
-	d.allBefore = max(d.allBefore, span.c.offsetAtMost(span.Topic, span.to))
+	d.allBefore = max(d.allBefore, span.c.Records.offsetAtMost(span.Topic, span.to))
 	found[span.ID] = d
 }
 
@@ -288,7 +288,7 @@ func (d foundDoubt) in(p *topicKeys, maxRanges int) entry.DoubtSet {
 
 // lowestOrZero returns the partition's lowest offset, or 0 if only the bucket could tell it.
 func (k *topicKeys) lowestOrZero() record.Offset {
-	lowest, err := k.c.Lowest(k.with(pack.NoRequest))
+	lowest, err := k.c.Records.Lowest(k.with(pack.NoRequest))
 	if err != nil {
 		return 0
 	}
@@ -296,8 +296,8 @@ func (k *topicKeys) lowestOrZero() record.Offset {
 }
 
 // offsetAtMost is OffsetFrom for a caller that must go on without a pack or the bucket. The result is then too high.
-func (c *Catalog) offsetAtMost(t Topic, position record.Position) record.Offset {
-	offset, err := c.OffsetFrom(t.with(pack.NoRequest), position)
+func (rs *Records) offsetAtMost(t Topic, position record.Position) record.Offset {
+	offset, err := rs.OffsetFrom(t.with(pack.NoRequest), position)
 	if err == nil {
 		return offset
 	}

@@ -28,10 +28,10 @@ func (s *store) checkedTrim(partition int, before record.Offset) []byte {
 	floor := t.PositionAfter
 	if before < t.Next {
 		var err error
-		floor, _, err = s.Locate(t, before)
+		floor, _, err = s.Records.Locate(t, before)
 		require.NoError(s.t, err)
 	}
-	check, err := s.CheckCuts(s.t.Context(), orders, map[uint64]record.Position{t.ID: floor}, time.Time{})
+	check, err := s.Keys.CheckCuts(s.t.Context(), orders, map[uint64]record.Position{t.ID: floor}, time.Time{})
 	require.NoError(s.t, err)
 	return entry.ChangeTopic(entry.TopicChange{Op: entry.Trim, Name: t.Name, First: before, Floor: floor, Checked: check})
 }
@@ -39,7 +39,7 @@ func (s *store) checkedTrim(partition int, before record.Offset) []byte {
 // doubtsIn returns a partition's DoubtfulBefore and RevivedBefore.
 func (s *store) doubtsIn(partition int) [2]record.Offset {
 	t := s.partition(partition)
-	doubtful, err := s.DoubtfulBefore(t)
+	doubtful, err := s.Keys.DoubtfulBefore(t)
 	require.NoError(s.t, err)
 	return [2]record.Offset{doubtful, t.Keys.Partition.RevivedBefore}
 }
@@ -99,7 +99,7 @@ func TestTheCutsOfOneCheckApplyTogether(t *testing.T) {
 	s.put(0, value("ann", 1))
 	s.put(1, tombstoneOf("ann"))
 	rows := []catalog.Topic{s.partition(0), s.partition(1)}
-	check, err := s.CheckCuts(t.Context(), orders, map[uint64]record.Position{rows[0].ID: 2, rows[1].ID: 2}, time.Time{})
+	check, err := s.Keys.CheckCuts(t.Context(), orders, map[uint64]record.Position{rows[0].ID: 2, rows[1].ID: 2}, time.Time{})
 	require.NoError(t, err)
 	require.Empty(t, check.Doubts, "the value goes too")
 
@@ -174,7 +174,7 @@ func TestRandomCutsRefuseExactlyTheOutdatedValues(t *testing.T) {
 		for range 60 {
 			partition := random.IntN(4)
 			p := s.partition(partition)
-			lowest, err := s.Lowest(p)
+			lowest, err := s.Records.Lowest(p)
 			require.NoError(t, err)
 			switch n := random.IntN(20); {
 			case n == 0:
@@ -204,8 +204,8 @@ func TestRandomCutsRefuseExactlyTheOutdatedValues(t *testing.T) {
 				}
 			}
 			for key, w := range newestLeft {
-				page, readErr := s.ReadNewestOfAll(s.partition(0).ID, [][]byte{[]byte(key)}, 0)
-				streamErr := s.CheckRevived(s.partition(w.partition).ID, &w.Batch)
+				page, readErr := s.Keys.ReadNewestOfAll(s.partition(0).ID, [][]byte{[]byte(key)}, 0)
+				streamErr := s.Keys.CheckRevived(s.partition(w.partition).ID, &w.Batch)
 				isRevived := errors.As(streamErr, new(*catalog.RevivedKeyError))
 				switch {
 				case w.isTombstone:

@@ -21,20 +21,20 @@ type erasureMoment struct {
 
 // CheckErased brings e up to date for the record that a lookup has found. It reads the record only if its topic has had an
 // erasure since its append, and again only after another erasure. It does not wait for the bucket.
-func (c *Catalog) CheckErased(e *ErasureCheck, found record.KeyLookup) error {
-	now := erasureMoment{found.TopicID, found.Offset, c.View().Urgent} // before the read, so that it is never too new
+func (ks *Keys) CheckErased(e *ErasureCheck, found record.KeyLookup) error {
+	now := erasureMoment{found.TopicID, found.Offset, ks.c.View().Urgent} // before the read, so that it is never too new
 	if found.Exists && e.checked == now {
 		return nil
 	}
 	*e = ErasureCheck{}
-	if !found.Exists || found.Offset >= c.KeysOf(found.TopicID).Due {
+	if !found.Exists || found.Offset >= ks.c.KeysOf(found.TopicID).Due {
 		return nil
 	}
-	t, err := c.FindID(found.TopicID)
+	t, err := ks.c.FindID(found.TopicID)
 	if err != nil {
 		return err
 	}
-	batches, err := c.Read(new(t.NoWait()).WithOpen(), found.Offset, 1, func(n int) []byte { return make([]byte, n) })
+	batches, err := ks.c.Records.Read(new(t.NoWait()).WithOpen(), found.Offset, 1, func(n int) []byte { return make([]byte, n) })
 	if err != nil {
 		return err
 	}
@@ -51,18 +51,18 @@ func (c *Catalog) CheckErased(e *ErasureCheck, found record.KeyLookup) error {
 }
 
 // noteErasures notes that topics may have had an erasure up to an index; mu is held.
-func (c *Catalog) noteErasures(ids []uint64, index uint64) {
+func (ks *Keys) noteErasures(ids []uint64, index uint64) {
 	for _, id := range ids {
-		if s := c.byID[id]; s != nil {
+		if s := ks.c.byID[id]; s != nil {
 			s.erasedAt = index
 		}
 	}
 }
 
 // MayHaveErasureAfter reports whether an entry after that index may have erased in a topic with keys, or asked for its compaction.
-func (c *Catalog) MayHaveErasureAfter(id, index uint64) bool {
-	c.mu.RLock()
-	defer c.mu.RUnlock()
-	s := c.byID[id]
+func (ks *Keys) MayHaveErasureAfter(id, index uint64) bool {
+	ks.c.mu.RLock()
+	defer ks.c.mu.RUnlock()
+	s := ks.c.byID[id]
 	return s != nil && s.erasedAt > index
 }

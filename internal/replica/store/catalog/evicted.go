@@ -21,7 +21,7 @@ func (t Topic) with(p pack.Patience) Topic {
 	return t
 }
 
-func (c *Catalog) packsOf(t *Topic) *pack.Store { return c.Packs.With(t.patience) }
+func (rs *Records) packsOf(t *Topic) *pack.Store { return rs.c.Packs.With(t.patience) }
 
 // evictedChunk returns the chunk for which a read needed the bucket, or nil.
 func evictedChunk(err error) *pack.Chunk {
@@ -32,9 +32,9 @@ func evictedChunk(err error) *pack.Chunk {
 }
 
 // estimateFloor is floorOf without the bucket.
-func (c *Catalog) estimateFloor(t Topic) (point, error) {
+func (rs *Records) estimateFloor(t Topic) (point, error) {
 	t = t.with(pack.NoRequest)
-	p, err := c.floorOf(&t)
+	p, err := rs.floorOf(&t)
 	k := evictedChunk(err)
 	if k == nil {
 		return p, err
@@ -47,39 +47,39 @@ func (c *Catalog) estimateFloor(t Topic) (point, error) {
 			p.offset = max(p.offset, known.offset)
 		}
 	}
-	keys := c.KeysOf(t.ID)
+	keys := rs.c.KeysOf(t.ID)
 	return point{keys.LowestAt(t.Floor, min(p.offset, t.Next)), min(p.bytes, t.Bytes)}, nil
 }
 
 // EstimateLowest is Lowest without the bucket. If the floor lies in an evicted chunk, the result may be too low by a part of
 // that chunk. It is never too high, so a reader that begins there skips nothing.
-func (c *Catalog) EstimateLowest(t Topic) (record.Offset, error) {
-	p, err := c.estimateFloor(t)
+func (rs *Records) EstimateLowest(t Topic) (record.Offset, error) {
+	p, err := rs.estimateFloor(t)
 	return p.offset, err
 }
 
 // ReadableFrom returns the higher of an offset and Lowest. It needs no bucket for an offset beyond the chunk with the floor.
-func (c *Catalog) ReadableFrom(t Topic, offset record.Offset) (record.Offset, error) {
-	lowest, err := c.Lowest(t.with(pack.NoRequest))
+func (rs *Records) ReadableFrom(t Topic, offset record.Offset) (record.Offset, error) {
+	lowest, err := rs.Lowest(t.with(pack.NoRequest))
 	if k := evictedChunk(err); k != nil && offset >= k.Next {
 		return offset, nil
 	} else if k != nil {
-		lowest, err = c.Lowest(t)
+		lowest, err = rs.Lowest(t)
 	}
 	return max(offset, lowest), err
 }
 
 // LearnFloors reads in parallel the evicted chunks with the topics' floors, for a limited time. That makes Lowest fast and
 // estimates exact, until a floor moves.
-func (c *Catalog) LearnFloors(ctx context.Context, limit time.Duration, topics ...Topic) {
+func (rs *Records) LearnFloors(ctx context.Context, limit time.Duration, topics ...Topic) {
 	var g errgroup.Group
 	g.SetLimit(parallelReads)
 	end := time.Now().Add(limit)
 	for i := range topics {
 		if t := &topics[i]; t.known != nil && ctx.Err() == nil && time.Now().Before(end) {
-			if _, err := c.Lowest(t.with(pack.NoRequest)); evictedChunk(err) != nil {
+			if _, err := rs.Lowest(t.with(pack.NoRequest)); evictedChunk(err) != nil {
 				g.Go(func() error {
-					_, err := pack.Await(ctx, time.Until(end), func() (record.Offset, error) { return c.Lowest(t.NoWait()) })
+					_, err := pack.Await(ctx, time.Until(end), func() (record.Offset, error) { return rs.Lowest(t.NoWait()) })
 					return err
 				})
 			}
@@ -89,9 +89,9 @@ func (c *Catalog) LearnFloors(ctx context.Context, limit time.Duration, topics .
 }
 
 // TimeIfEvicted returns the newest append time in a record's chunk if reading that needs the bucket, and otherwise 0.
-func (c *Catalog) TimeIfEvicted(t Topic, offset record.Offset) int64 {
+func (rs *Records) TimeIfEvicted(t Topic, offset record.Offset) int64 {
 	if t.known != nil {
-		if _, _, err := c.Probe(t.with(pack.NoRequest), offset); evictedChunk(err) != nil {
+		if _, _, err := rs.Probe(t.with(pack.NoRequest), offset); evictedChunk(err) != nil {
 			return evictedChunk(err).Newest
 		}
 	}

@@ -16,21 +16,21 @@ type Extent struct {
 }
 
 // Extent returns how much t keeps. Its Lowest is that of EstimateLowest. With an error it returns a rougher estimate.
-func (c *Catalog) Extent(t Topic) (Extent, error) {
-	floor, err := c.estimateFloor(t)
+func (sp *Space) Extent(t Topic) (Extent, error) {
+	floor, err := sp.c.Records.estimateFloor(t)
 	if err != nil && t.known != nil {
 		floor = cmp.Or(t.known.Load(), new(knownFloor)).point
 	}
 	if floor.offset >= t.Next && !t.HasPins() {
 		return Extent{Lowest: t.Next}, err
 	}
-	bytes := t.Bytes - min(max(floor.bytes, c.space.Load().topics[t.ID].removed), t.Bytes)
-	stored := c.stored(&t, bytes)
+	bytes := t.Bytes - min(max(floor.bytes, sp.measured.Load().topics[t.ID].removed), t.Bytes)
+	stored := sp.stored(&t, bytes)
 	return Extent{Lowest: floor.offset, Bytes: bytes, Stored: stored, Held: stored}, err
 }
 
 // AgedHolder finds no topic, since no topic keeps the records of another on disk. It stays for programs that call it.
-func (c *Catalog) AgedHolder() (Topic, bool) { return Topic{}, false }
+func (sp *Space) AgedHolder() (Topic, bool) { return Topic{}, false }
 
 // Floors groups the topics that have records by their retention age, and returns the lowest floor of each group. The
 // result always includes the age 0, which stands for topics that follow the cluster's retention.
@@ -48,14 +48,14 @@ func (c *Catalog) Floors() map[time.Duration]record.Position {
 
 // AppendedBefore returns when the last record below a position was appended, in any topic, in unix ns. For a packed record
 // the time is rounded up. exists is false if all records below the position are deleted. It never reads the bucket.
-func (c *Catalog) AppendedBefore(position record.Position) (unixNano int64, exists bool, _ error) {
-	v := c.View()
+func (rs *Records) AppendedBefore(position record.Position) (unixNano int64, exists bool, _ error) {
+	v := rs.c.View()
 	if position <= v.Lowest {
 		return 0, false, nil
 	}
 	if position <= v.Packed {
-		return c.Packs.LastTime(v.Runs, v.Lowest, position)
+		return rs.c.Packs.LastTime(v.Runs, v.Lowest, position)
 	}
-	b, err := c.log.BatchAt(uint64(position - 1))
+	b, err := rs.c.log.BatchAt(uint64(position - 1))
 	return b.Timestamp, err == nil, err
 }

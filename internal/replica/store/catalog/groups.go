@@ -82,37 +82,37 @@ func (x *groupIndex) first(from string) (g KafkaGroup) {
 }
 
 // ShowGroups copies the named groups from m.
-func (c *Catalog) ShowGroups(m *machine.Machine, names map[string]struct{}) {
+func (cs *Consumers) ShowGroups(m *machine.Machine, names map[string]struct{}) {
 	if len(names) == 0 {
 		return
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
+	cs.c.mu.Lock()
+	defer cs.c.mu.Unlock()
 	for name := range names {
-		c.groups.show(m, name)
+		cs.groups.show(m, name)
 	}
 }
 
 // Group returns the group with a name from record.GroupCursor. Its error is ErrRestoring.
-func (c *Catalog) Group(name string) (_ KafkaGroup, exists bool, _ error) {
-	c.lockReadable(c.mu.RLocker())
-	defer c.mu.RUnlock()
-	if _, err := c.nextPosition(); err != nil {
+func (cs *Consumers) Group(name string) (_ KafkaGroup, exists bool, _ error) {
+	cs.c.lockReadable(cs.c.mu.RLocker())
+	defer cs.c.mu.RUnlock()
+	if _, err := cs.c.nextPosition(); err != nil {
 		return KafkaGroup{}, false, err
 	}
-	if g := c.groups.first(name); g.Name == name {
+	if g := cs.groups.first(name); g.Name == name {
 		return g, name != "", nil
 	}
 	return KafkaGroup{}, false, nil
 }
 
 // GroupsFrom yields the groups in order, beginning at a name. It holds no lock meanwhile.
-func (c *Catalog) GroupsFrom(name string) iter.Seq[KafkaGroup] {
+func (cs *Consumers) GroupsFrom(name string) iter.Seq[KafkaGroup] {
 	return func(yield func(KafkaGroup) bool) {
 		for from := name; ; {
-			c.mu.RLock()
-			g := c.groups.first(from)
-			c.mu.RUnlock()
+			cs.c.mu.RLock()
+			g := cs.groups.first(from)
+			cs.c.mu.RUnlock()
 			if g.Name == "" || !yield(g) {
 				return
 			}
@@ -122,12 +122,12 @@ func (c *Catalog) GroupsFrom(name string) iter.Seq[KafkaGroup] {
 }
 
 // CursorsNamed returns the cursors with a name at one moment, sorted by topic. They are immutable.
-func (c *Catalog) CursorsNamed(name string) (cursors []*machine.Consumer) {
-	c.mu.RLock()
-	defer c.mu.RUnlock()
+func (cs *Consumers) CursorsNamed(name string) (cursors []*machine.Consumer) {
+	cs.c.mu.RLock()
+	defer cs.c.mu.RUnlock()
 	from := namedConsumer{name: record.Consumer{Name: name}}
 	to := namedConsumer{name: record.Consumer{Name: name + "\x00"}}
-	c.groups.cursors.AscendRange(from, to, func(k namedConsumer) bool {
+	cs.groups.cursors.AscendRange(from, to, func(k namedConsumer) bool {
 		cursors = append(cursors, k.state)
 		return true
 	})
@@ -139,8 +139,8 @@ func (c *Catalog) CursorsNamed(name string) (cursors []*machine.Consumer) {
 // A cursor has one owner in all partitions of its topic. It is the group's if the group has both created it and moved it last
 // in every partition that has it. If a native client has moved it in partition 0, for example, that client also depends on
 // the offset that the group has left in partition 1.
-func (c *Catalog) CursorsByOwner(name string) (kafkas, native []*machine.Consumer) {
-	cursors := c.CursorsNamed(name)
+func (cs *Consumers) CursorsByOwner(name string) (kafkas, native []*machine.Consumer) {
+	cursors := cs.CursorsNamed(name)
 	isNative := make(map[string]bool) // by the topic's bare name
 	for _, k := range cursors {
 		if !k.Committed.CanExpire() {
@@ -162,10 +162,10 @@ func (c *Catalog) CursorsByOwner(name string) (kafkas, native []*machine.Consume
 func IsInternal(c *machine.Consumer) bool { return c.IsRedrive() && !IsCommit(c) }
 
 // Cursor returns an immutable cursor, or nil. Unlike Consumer, it does not prepare a wait, and also returns a mirror's copy.
-func (c *Catalog) Cursor(topic, name string) *machine.Consumer {
-	c.mu.RLock()
-	defer c.mu.RUnlock()
-	if k, exists := c.consumers.Get(namedConsumer{name: record.Consumer{Topic: topic, Name: name}}); exists {
+func (cs *Consumers) Cursor(topic, name string) *machine.Consumer {
+	cs.c.mu.RLock()
+	defer cs.c.mu.RUnlock()
+	if k, exists := cs.all.Get(namedConsumer{name: record.Consumer{Topic: topic, Name: name}}); exists {
 		return k.state
 	}
 	return nil

@@ -11,6 +11,12 @@ import (
 // MaxErasureDelay is how long a backup may keep files that an erasure is to remove.
 const MaxErasureDelay = 2 * time.Hour
 
+// Holds lists the views whose files this node must keep for now.
+type Holds struct {
+	c   *Catalog
+	all []*Hold // guarded by c.mu
+}
+
 // Hold keeps this node from removing the packs and segments of a view. A low disk or an erasure may end it early.
 type Hold struct {
 	*View
@@ -28,18 +34,18 @@ type Hold struct {
 }
 
 // Hold holds the current view, for work that can begin again. The caller must release it.
-func (c *Catalog) Hold() *Hold { return c.HoldForBackup("") }
+func (hs *Holds) Hold() *Hold { return hs.HoldForBackup("") }
 
 // HoldForBackup is like Hold, but erasures wait for it, and give the description as their reason.
-func (c *Catalog) HoldForBackup(description string) *Hold {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	h := &Hold{View: c.View(), c: c, backup: description}
+func (hs *Holds) HoldForBackup(description string) *Hold {
+	hs.c.mu.Lock()
+	defer hs.c.mu.Unlock()
+	h := &Hold{View: hs.c.View(), c: hs.c, backup: description}
 	h.purged.Store(new(manifest.PurgedErasures))
 	if description != "" {
-		h.nulls = new(c.allNulls())
+		h.nulls = new(hs.c.Keys.allNulls())
 	}
-	c.holds = append(c.holds, h)
+	hs.all = append(hs.all, h)
 	return h
 }
 
@@ -60,7 +66,7 @@ func (h *Hold) Release() {
 	h.c.mu.Lock()
 	defer h.c.mu.Unlock()
 	h.hasEnded.Store(true)
-	h.c.holds = slices.DeleteFunc(h.c.holds, func(o *Hold) bool { return o == h })
+	h.c.Holds.all = slices.DeleteFunc(h.c.Holds.all, func(o *Hold) bool { return o == h })
 }
 
 // HasEnded reports whether the hold is released.
@@ -75,16 +81,16 @@ func (h *Hold) YieldToErasure() {
 	}
 }
 
-// Holds returns the current view and all holds. Later holds have that view or a newer one.
-func (c *Catalog) Holds() (*View, []*Hold) {
-	c.mu.RLock()
-	defer c.mu.RUnlock()
-	return c.View(), slices.Clone(c.holds)
+// List returns the current view and all holds. Later holds have that view or a newer one.
+func (hs *Holds) List() (*View, []*Hold) {
+	hs.c.mu.RLock()
+	defer hs.c.mu.RUnlock()
+	return hs.c.View(), slices.Clone(hs.all)
 }
 
 // AwaitedBackup describes the oldest backup for which an erasure waits, or returns "".
-func (c *Catalog) AwaitedBackup() string {
-	_, holds := c.Holds()
+func (hs *Holds) AwaitedBackup() string {
+	_, holds := hs.List()
 	for _, h := range holds {
 		if h.backup != "" && h.delaysSince.Load() != nil {
 			return h.backup
@@ -95,12 +101,12 @@ func (c *Catalog) AwaitedBackup() string {
 
 // keepErasures gives the backups the erasures that a purge takes out of the view, since their files still have the records.
 // It must precede the new view, or a scanner could find an erasure in neither place; mu is held.
-func (c *Catalog) keepErasures(purged uint64) {
-	v := c.View()
+func (hs *Holds) keepErasures(purged uint64) {
+	v := hs.c.View()
 	if purged <= v.Purged || len(v.Erasures) == 0 {
 		return
 	}
-	for _, h := range c.holds {
+	for _, h := range hs.all {
 		if h.backup != "" {
 			h.purged.Store(h.purged.Load().With(v.Erasures))
 		}

@@ -18,8 +18,8 @@ type KeyOffsets struct {
 
 // OffsetsOfKey looks at up to n rows of a key from an offset on, as queues see the topic: with pinned records, and with those that
 // a tombstone has deleted. It reads no record, so an offset may be unpinned by now. Its errors are those of ReadKey, and ErrPinsNotIndexed.
-func (c *Catalog) OffsetsOfKey(id uint64, key []byte, from record.Offset, n int) (page KeyOffsets, _ error) {
-	err := c.withKeys(id, func(readable *topicKeys) error {
+func (ks *Keys) OffsetsOfKey(id uint64, key []byte, from record.Offset, n int) (page KeyOffsets, _ error) {
+	err := ks.withKeys(id, func(readable *topicKeys) error {
 		k := *readable // withKeys compares the floor of the original
 		if from < k.Pins.To {
 			if err := k.checkPinsIndexed(); err != nil {

@@ -10,12 +10,12 @@ import (
 
 // ReadNewest reads the newest record of each key, all at one moment. The page has them in the order of the keys, with a zero
 // batch for an absent key. It ends at about maxBytes. Its errors are those of ReadKey with pack.NoWait.
-func (c *Catalog) ReadNewest(id uint64, keys [][]byte, maxBytes int) (KeyPage, error) {
-	return c.readNewest(c.keysOf, id, keys, maxBytes)
+func (ks *Keys) ReadNewest(id uint64, keys [][]byte, maxBytes int) (KeyPage, error) {
+	return ks.readNewest(ks.keysOf, id, keys, maxBytes)
 }
 
-func (c *Catalog) readNewest(scope keyScope, id uint64, keys [][]byte, maxBytes int) (page KeyPage, _ error) {
-	err := c.withScope(scope, id, func(k *topicKeys) error {
+func (ks *Keys) readNewest(scope keyScope, id uint64, keys [][]byte, maxBytes int) (page KeyPage, _ error) {
+	err := ks.withScope(scope, id, func(k *topicKeys) error {
 		k.patience = pack.NoWait
 		rows := make([]pack.KeyRow, 0, len(keys))
 		owners := make([]int, 0, len(keys)) // for each row, the index of its key

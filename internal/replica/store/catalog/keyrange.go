@@ -19,9 +19,9 @@ type KeyRange struct {
 }
 
 // ReadKeyRange is ReadKey for a range.
-func (c *Catalog) ReadKeyRange(id uint64, q KeyRange) (page KeyPage, _ error) {
+func (ks *Keys) ReadKeyRange(id uint64, q KeyRange) (page KeyPage, _ error) {
 	var end record.Offset
-	err := c.withKeys(id, func(k *topicKeys) error {
+	err := ks.withKeys(id, func(k *topicKeys) error {
 		page = KeyPage{Topic: k.Topic}
 		k.patience = q.Patience
 		var err error
@@ -109,16 +109,16 @@ func (k *topicKeys) findBackward(hash record.KeyHash, from, until record.Offset,
 }
 
 // ReadOrScanKeyRange is ReadOrScanKey for a range.
-func (c *Catalog) ReadOrScanKeyRange(id uint64, q KeyRange) (KeyPage, error) {
-	page, err := c.ReadKeyRange(id, q)
+func (ks *Keys) ReadOrScanKeyRange(id uint64, q KeyRange) (KeyPage, error) {
+	page, err := ks.ReadKeyRange(id, q)
 	if !errors.Is(err, ErrNoKeys) && !errors.Is(err, ErrNotIndexed) {
 		return page, err
 	}
 	if q.NewestFirst {
-		return c.scanKeyBackward(id, &q)
+		return ks.scanKeyBackward(id, &q)
 	}
 	q.AwaitsBelow = min(q.AwaitsBelow, q.Until)
-	page, err = c.ReadOrScanKey(id, q.KeyQuery)
+	page, err = ks.ReadOrScanKey(id, q.KeyQuery)
 	if page.Next >= q.Until {
 		page.Records = slices.DeleteFunc(page.Records, func(b record.Batch) bool { return b.First >= q.Until })
 		page.Next = max(q.From, q.Until)
@@ -127,8 +127,8 @@ func (c *Catalog) ReadOrScanKeyRange(id uint64, q KeyRange) (KeyPage, error) {
 	return page, err
 }
 
-func (c *Catalog) scanKeyBackward(id uint64, q *KeyRange) (KeyPage, error) {
-	t, err := c.FindID(id)
+func (ks *Keys) scanKeyBackward(id uint64, q *KeyRange) (KeyPage, error) {
+	t, err := ks.c.FindID(id)
 	if err != nil {
 		return KeyPage{}, err
 	}
@@ -136,13 +136,13 @@ func (c *Catalog) scanKeyBackward(id uint64, q *KeyRange) (KeyPage, error) {
 	if !q.WithDeleted && (t.Keys.TombstoneEnd > 0 || t.Config.Keys == record.KeysNewest) {
 		return KeyPage{}, ErrNotIndexed
 	}
-	lowest, err := c.EstimateLowest(t)
+	lowest, err := ks.c.Records.EstimateLowest(t)
 	if err != nil {
 		return KeyPage{}, err
 	}
-	s := keyScan{KeyPage: KeyPage{Topic: new(t.with(q.Patience)).WithOpen()}, c: c, key: q.Key, until: time.Now().Add(keyScanTime)}
+	s := keyScan{KeyPage: KeyPage{Topic: new(t.with(q.Patience)).WithOpen()}, c: ks.c, key: q.Key, until: time.Now().Add(keyScanTime)}
 	err = s.historyBackward(max(lowest, q.From), min(q.Until, t.Next), &q.KeyQuery)
-	if c.Visibility(&t).IsSparse() { // compaction may have removed a record for one that the scan does not reach
+	if ks.c.Visibility(&t).IsSparse() { // compaction may have removed a record for one that the scan does not reach
 		err = ErrNotIndexed
 	}
 	return s.KeyPage, err

@@ -25,6 +25,13 @@ var (
 	ErrKeyFile = fmt.Errorf("%w: a key file is unreadable", ErrRestoring)
 )
 
+// Keys is the index of keys. It finds a key's records in the key files, and in its own index of the unpacked records.
+type Keys struct {
+	c        *Catalog
+	topicIDs map[uint64]struct{} // of the topics with keys; guarded by c.mu
+	tails    keyTails
+}
+
 // KeysOf returns the state of a topic's keys, which is at least as new as the view of any finished read. That in a Topic may be older.
 func (c *Catalog) KeysOf(id uint64) machine.Keys {
 	c.mu.RLock()
@@ -36,10 +43,10 @@ func (c *Catalog) KeysOf(id uint64) machine.Keys {
 }
 
 // KeyedTopics returns the sorted ids of the topics with keys.
-func (c *Catalog) KeyedTopics() []uint64 {
-	c.mu.RLock()
-	ids := slices.Collect(maps.Keys(c.withKeysByID))
-	c.mu.RUnlock()
+func (ks *Keys) KeyedTopics() []uint64 {
+	ks.c.mu.RLock()
+	ids := slices.Collect(maps.Keys(ks.topicIDs))
+	ks.c.mu.RUnlock()
 	slices.Sort(ids)
 	return ids
 }
@@ -62,14 +69,14 @@ func (v *View) plannedBefore(index uint64, from, to record.Position) iter.Seq[in
 }
 
 // IsIndexing reports whether lookups in t can fail with ErrNotIndexed.
-func (c *Catalog) IsIndexing(t *Topic) bool {
+func (ks *Keys) IsIndexing(t *Topic) bool {
 	if !t.HasKeys() {
 		return false
 	}
-	for range c.View().plannedBefore(t.Keys.Since, t.Floor, t.PositionAfter) {
+	for range ks.c.View().plannedBefore(t.Keys.Since, t.Floor, t.PositionAfter) {
 		return true
 	}
-	k, _ := c.keysOf(t.ID)
+	k, _ := ks.keysOf(t.ID)
 	return k.tail != nil && k.tail.isShort.Load()
 }
 
@@ -97,33 +104,33 @@ func (k *topicKeys) logFloor() record.Position { return max(k.Floor, k.view.LogF
 // tailFloor returns the position at which the index in memory begins. It covers pinned records, which only OffsetsOfKey sees.
 func (k *topicKeys) tailFloor() record.Position { return max(k.PinFloor(), k.view.LogFloor()) }
 
-func (c *Catalog) keysOf(id uint64) (topicKeys, error) {
-	c.lockReadable(c.mu.RLocker())
-	defer c.mu.RUnlock()
-	t, err := c.findID(id)
+func (ks *Keys) keysOf(id uint64) (topicKeys, error) {
+	ks.c.lockReadable(ks.c.mu.RLocker())
+	defer ks.c.mu.RUnlock()
+	t, err := ks.c.findID(id)
 	if err != nil {
 		return topicKeys{}, err
 	}
-	return c.keysAt(&t)
+	return ks.keysAt(&t)
 }
 
 // keysAt returns the index of t; mu is held since t was found.
-func (c *Catalog) keysAt(t *Topic) (k topicKeys, err error) {
-	k = topicKeys{Topic: *t, c: c, view: c.View()}
+func (ks *Keys) keysAt(t *Topic) (k topicKeys, err error) {
+	k = topicKeys{Topic: *t, c: ks.c, view: ks.c.View()}
 	switch {
 	case !k.HasKeys():
 		err = ErrNoKeys
-	case k.Keys.Nulls.Since != c.byID[k.ID].staged.Keys.Nulls.Since:
+	case k.Keys.Nulls.Since != ks.c.byID[k.ID].staged.Keys.Nulls.Since:
 		// The index in memory is being built again, and this moment would fill it with tombstones that pass for values.
 		err = ErrRestoring
 	case k.Position < k.view.Packed:
 		// The packs are ahead of this moment, and may lack the record that was the newest in it.
 		err = ErrRestoring
-	case k.Floor < min(k.view.Lowest, c.byID[k.ID].staged.Floor):
+	case k.Floor < min(k.view.Lowest, ks.c.byID[k.ID].staged.Floor):
 		// The view already hides the records that staged entries delete, but the records that replace them are not readable yet.
 		err = ErrRestoring
 	case k.PositionAfter > k.tailFloor():
-		k.tail = c.tails.byTopic[k.ID]
+		k.tail = ks.tails.byTopic[k.ID]
 	}
 	return k, err
 }
@@ -138,12 +145,12 @@ var keyBufferPool = sync.Pool{New: func() any { return new(keyBuffers) }}
 // keyScope returns the index of one partition or of a whole topic.
 type keyScope func(id uint64) (topicKeys, error)
 
-func (c *Catalog) withKeys(id uint64, read func(*topicKeys) error) error {
-	return c.withScope(c.keysOf, id, read)
+func (ks *Keys) withKeys(id uint64, read func(*topicKeys) error) error {
+	return ks.withScope(ks.keysOf, id, read)
 }
 
 // withScope calls read again if it has failed while records moved.
-func (c *Catalog) withScope(scope keyScope, id uint64, read func(*topicKeys) error) error {
+func (ks *Keys) withScope(scope keyScope, id uint64, read func(*topicKeys) error) error {
 	buffers := keyBufferPool.Get().(*keyBuffers)
 	defer keyBufferPool.Put(buffers)
 	for {
@@ -248,16 +255,16 @@ type Lookup struct {
 
 // Refresh brings l up to the end of the named topic. It reads no key file unless records that l has not seen are packed.
 // It returns an *OpenError while the key's newest record is open, since a condition would then depend on how that ends.
-func (c *Catalog) Refresh(l *Lookup, topic string) error {
-	t, err := c.Find(topic)
+func (ks *Keys) Refresh(l *Lookup, topic string) error {
+	t, err := ks.c.Find(topic)
 	if err == nil && l.WholeKey != "" && t.Config.IsPartitioned() {
-		return c.refreshWhole(l, record.BaseTopic(topic))
+		return ks.refreshWhole(l, record.BaseTopic(topic))
 	}
 	isCurrent := t.ID == l.TopicID && t.Next == l.Next && t.Keys.Nulls.Since == l.nullsSince
 	if err != nil || isCurrent {
 		return err
 	}
-	return c.withKeys(t.ID, func(k *topicKeys) error {
+	return ks.withKeys(t.ID, func(k *topicKeys) error {
 		now := record.KeyLookup{}
 		runs := k.runs()
 		// Records that were packed since the last lookup have left the index in memory. Only without any can the runs be
@@ -320,8 +327,8 @@ type KeyPage struct {
 }
 
 // ReadKey reads a key of the topic with that id. Besides those of Read, its errors are ErrNoKeys and ErrNotIndexed.
-func (c *Catalog) ReadKey(id uint64, q KeyQuery) (page KeyPage, _ error) {
-	err := c.withKeys(id, func(k *topicKeys) error {
+func (ks *Keys) ReadKey(id uint64, q KeyQuery) (page KeyPage, _ error) {
+	err := ks.withKeys(id, func(k *topicKeys) error {
 		end, err := k.historyEnd(&q, k.Next)
 		page = KeyPage{Topic: k.Topic, Next: max(q.From, end)}
 		if err != nil {
@@ -413,7 +420,7 @@ func (k *topicKeys) appendRows(rows []pack.KeyRow, id pack.KeyID, from record.Of
 }
 
 func (k *topicKeys) readPacked(r *pack.KeyRow, buffer func(int) []byte) ([]record.Batch, error) {
-	return k.c.packsOf(&k.Topic).ReadInto(k.view.Runs.Between(r.Position, r.Position+1), k.ID, r.Offset, 0, buffer)
+	return k.c.Records.packsOf(&k.Topic).ReadInto(k.view.Runs.Between(r.Position, r.Position+1), k.ID, r.Offset, 0, buffer)
 }
 
 // request asks the bucket for the records of the first rows.
@@ -431,7 +438,7 @@ func (k *topicKeys) load(r *pack.KeyRow, rest *record.Batch, key []byte) (_ reco
 		if r.Position < k.view.Packed {
 			batches, err = k.readPacked(r, growing(&k.memory))
 		} else {
-			batches, err = k.c.readLog(k.view, &k.Topic, r.Offset, 0, growing(&k.memory))
+			batches, err = k.c.Records.readLog(k.view, &k.Topic, r.Offset, 0, growing(&k.memory))
 		}
 		if err != nil || len(batches) == 0 {
 			return record.Batch{}, cmp.Or(err, ErrRestoring)

@@ -20,19 +20,19 @@ const (
 
 // ReadOrScanKey is ReadKey, but scans a limited part of a topic that has no index. It returns ErrNotIndexed if that could
 // give records which later ones have deleted or replaced.
-func (c *Catalog) ReadOrScanKey(id uint64, q KeyQuery) (KeyPage, error) {
-	page, err := c.ReadKey(id, q)
+func (ks *Keys) ReadOrScanKey(id uint64, q KeyQuery) (KeyPage, error) {
+	page, err := ks.ReadKey(id, q)
 	if !errors.Is(err, ErrNoKeys) && !errors.Is(err, ErrNotIndexed) {
 		return page, err
 	}
-	s := keyScan{c: c, key: q.Key, until: time.Now().Add(keyScanTime)}
-	s.Topic, err = c.FindID(id)
+	s := keyScan{c: ks.c, key: q.Key, until: time.Now().Add(keyScanTime)}
+	s.Topic, err = ks.c.FindID(id)
 	if err != nil {
 		return page, err
 	}
 	s.Topic.patience = q.Patience
-	s.Topic.seesOpen = true                  // as in the index, a committed record counts also behind an open one
-	lowest, err := c.EstimateLowest(s.Topic) // step passes deleted records
+	s.Topic.seesOpen = true                             // as in the index, a committed record counts also behind an open one
+	lowest, err := ks.c.Records.EstimateLowest(s.Topic) // step passes deleted records
 	switch t := &s.Topic; {
 	case err != nil:
 	case q.OnlyNewest:
@@ -42,7 +42,7 @@ func (c *Catalog) ReadOrScanKey(id uint64, q KeyQuery) (KeyPage, error) {
 	default:
 		err = s.history(max(lowest, q.From), &q)
 	}
-	if c.Visibility(&s.Topic).IsSparse() { // compaction may have removed a record for one that the scan does not reach
+	if ks.c.Visibility(&s.Topic).IsSparse() { // compaction may have removed a record for one that the scan does not reach
 		err = ErrNotIndexed
 	}
 	return s.KeyPage, err
@@ -94,7 +94,7 @@ func (s *keyScan) history(from record.Offset, q *KeyQuery) (err error) {
 // step reads once from an offset, and passes on copies of the key's records while take returns true. It returns where to continue.
 func (s *keyScan) step(at record.Offset, take func(record.Batch) bool) (record.Offset, error) {
 	s.memory = s.memory[:0]
-	batches, err := s.c.ReadFrom(s.Topic, at, maxStepBytes, growing(&s.memory))
+	batches, err := s.c.Records.ReadFrom(s.Topic, at, maxStepBytes, growing(&s.memory))
 	if e, ok := errors.AsType[*commitlog.OutOfRangeError](err); ok && uint64(at) < e.Lowest { // retention has overtaken the scan
 		return record.Offset(e.Lowest), nil
 	} else if err != nil {

@@ -37,7 +37,7 @@ func (s *store) scanNewest(scan func(uint64, catalog.KeyQuery) (catalog.KeyPage,
 func (s *store) scanHistory(key string, pageSize int) (found []record.Position) {
 	q := catalog.KeyRange{KeyQuery: catalog.KeyQuery{Key: []byte(key), MaxRecords: pageSize, MaxBytes: 1 << 20, Patience: pack.NoWait}, Until: math.MaxUint64, NewestFirst: true}
 	for {
-		page, err := pack.Await(s.t.Context(), pack.MaxWait, func() (catalog.KeyPage, error) { return s.ReadOrScanKeyRange(s.partition(0).ID, q) })
+		page, err := pack.Await(s.t.Context(), pack.MaxWait, func() (catalog.KeyPage, error) { return s.Keys.ReadOrScanKeyRange(s.partition(0).ID, q) })
 		require.NoError(s.t, err)
 		for _, b := range page.Records {
 			found = append(found, b.Position)
@@ -64,12 +64,12 @@ func TestAResumedScanWaitsForTheBucket(t *testing.T) {
 		return effect()
 	})
 	q := catalog.KeyQuery{Key: []byte("absent"), OnlyNewest: true, Patience: pack.NoWait}
-	page, err := s.ReadOrScanKey(s.partition(0).ID, q)
+	page, err := s.Keys.ReadOrScanKey(s.partition(0).ID, q)
 	require.NoError(t, err)
 	require.EqualValues(t, 2, page.ScanBefore)
 
 	q.ScanBefore = page.ScanBefore
-	_, err = s.ReadOrScanKey(s.partition(0).ID, q)
+	_, err = s.Keys.ReadOrScanKey(s.partition(0).ID, q)
 	require.True(t, pack.IsPending(err), "%v", err)
 }
 
@@ -89,9 +89,9 @@ func TestScansFindWhatAModelHas(t *testing.T) {
 					}
 				}
 			}
-			newest, _ := w.scanNewest(w.ReadOrScanKeyOfAll, key)
+			newest, _ := w.scanNewest(w.Keys.ReadOrScanKeyOfAll, key)
 			require.Equal(t, inAll[:min(1, len(inAll))], newest, "seed %d", seed)
-			newest, _ = w.scanNewest(w.ReadOrScanKey, key)
+			newest, _ = w.scanNewest(w.Keys.ReadOrScanKey, key)
 			require.Equal(t, inFirst[:min(1, len(inFirst))], newest, "seed %d", seed)
 			require.Equal(t, inFirst, w.scanHistory(key, 1+w.random.IntN(5)), "seed %d", seed)
 		}
@@ -103,7 +103,7 @@ func TestALongScanContinuesInTheNextCall(t *testing.T) {
 	s.put(0, value("old", 10))
 	s.put(2, value("old", 10))
 	s.spread(40, 1, 500<<10)
-	found, calls := s.scanNewest(s.ReadOrScanKeyOfAll, "old")
+	found, calls := s.scanNewest(s.Keys.ReadOrScanKeyOfAll, "old")
 	require.Equal(t, []record.Position{1}, found)
 	require.Greater(t, calls, 1, "one call scans at most 16 MiB")
 }

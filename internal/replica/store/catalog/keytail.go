@@ -70,39 +70,39 @@ func (x *keyTails) note(t *machine.Topic, added record.Offset, v *View) {
 }
 
 // UnpackedKeys returns about how many rows the index has in memory, and whether a flush must shorten it.
-func (c *Catalog) UnpackedKeys() (rows int64, needsFlush bool) {
-	rows = c.tails.rows.Load()
-	return rows, rows >= KeysToFlush || c.tails.isShort.Load()
+func (ks *Keys) UnpackedKeys() (rows int64, needsFlush bool) {
+	rows = ks.tails.rows.Load()
+	return rows, rows >= KeysToFlush || ks.tails.isShort.Load()
 }
 
 // IndexKeys keeps the index in memory near the log's end, and frees the rows of packed records, until stop is closed.
-func (c *Catalog) IndexKeys(stop <-chan struct{}) {
+func (ks *Keys) IndexKeys(stop <-chan struct{}) {
 	for {
 		select {
-		case <-c.tails.work:
+		case <-ks.tails.work:
 		case <-stop:
 			return
 		}
-		c.mu.Lock()
-		maps.DeleteFunc(c.tails.byTopic, func(id uint64, _ *keyTail) bool {
-			return c.byID[id] == nil || c.byID[id].staged.PositionAfter <= c.View().LogFloor()
+		ks.c.mu.Lock()
+		maps.DeleteFunc(ks.tails.byTopic, func(id uint64, _ *keyTail) bool {
+			return ks.c.byID[id] == nil || ks.c.byID[id].staged.PositionAfter <= ks.c.View().LogFloor()
 		})
-		tails := maps.Clone(c.tails.byTopic)
-		c.mu.Unlock()
+		tails := maps.Clone(ks.tails.byTopic)
+		ks.c.mu.Unlock()
 
 		var rows int64
 		for _, tail := range tails {
-			rows += tail.trim(c.View().LogFloor())
+			rows += tail.trim(ks.c.View().LogFloor())
 		}
-		c.tails.rows.Store(rows)
+		ks.tails.rows.Store(rows)
 		isShort := false
 		for id := range tails {
-			if k, err := c.keysOf(id); err == nil && !wait.IsClosed(stop) {
+			if k, err := ks.keysOf(id); err == nil && !wait.IsClosed(stop) {
 				err := k.extend()
 				isShort = isShort || errors.Is(err, ErrNotIndexed) // a lookup reports any other error
 			}
 		}
-		c.tails.isShort.Store(isShort)
+		ks.tails.isShort.Store(isShort)
 	}
 }
 
@@ -150,7 +150,7 @@ func (k *topicKeys) extend() error {
 	t := new(k.Topic)
 	t.Floor = k.PinFloor()
 	if x.from < k.tailFloor() || x.next == 0 {
-		p, err := k.c.seekIn(k.view, t, k.tailFloor(), anyTime)
+		p, err := k.c.Records.seekIn(k.view, t, k.tailFloor(), anyTime)
 		if err != nil {
 			return err
 		}
@@ -161,18 +161,18 @@ func (k *topicKeys) extend() error {
 	}
 	// A topic that gets keys late could otherwise fill the memory with the rows of its whole log.
 	backlog := int64(t.Next - x.next)
-	x.isShort.Store(backlog > max(largeBacklog, 2*MaxUnpackedKeys-k.c.tails.rows.Load()))
+	x.isShort.Store(backlog > max(largeBacklog, 2*MaxUnpackedKeys-k.c.Keys.tails.rows.Load()))
 	if x.isShort.Load() {
 		return ErrNotIndexed
 	}
 	for x.next < t.Next {
-		batches, err := k.c.readLog(k.view, t, x.next, scanStep, func(n int) []byte { return make([]byte, n) })
+		batches, err := k.c.Records.readLog(k.view, t, x.next, scanStep, func(n int) []byte { return make([]byte, n) })
 		if err != nil || len(batches) == 0 {
 			return cmp.Or(err, ErrRestoring)
 		}
 		for i := range batches {
 			k.visibility().Show(&batches[i]) // an erasure may have taken the key too
-			k.c.tails.rows.Add(x.add(&batches[i]))
+			k.c.Keys.tails.rows.Add(x.add(&batches[i]))
 		}
 	}
 	return nil

@@ -18,13 +18,13 @@ type KeyVersion struct {
 // VersionsOfKey returns a key's newest record in each partition that has one at or after the position since. The topic may be
 // named by any of its partitions. It sees pinned records as queues do, and reads only the index. It also returns the position up
 // to which it has searched. Its errors are those of ReadKey.
-func (c *Catalog) VersionsOfKey(topic string, key []byte, since record.Position) (versions []KeyVersion, end record.Position, _ error) {
-	first, err := c.Find(record.BaseTopic(topic))
+func (ks *Keys) VersionsOfKey(topic string, key []byte, since record.Position) (versions []KeyVersion, end record.Position, _ error) {
+	first, err := ks.c.Find(record.BaseTopic(topic))
 	if err != nil {
 		return nil, 0, err
 	}
 	hash := record.HashKey(key)
-	err = c.withScope(c.wholeKeysOf, first.ID, func(k *topicKeys) error {
+	err = ks.withScope(ks.wholeKeysOf, first.ID, func(k *topicKeys) error {
 		versions = nil
 		end = k.Position
 		homes := machine.HomesOf(key, k.Config.PartitionCount())
@@ -65,13 +65,13 @@ func (k *topicKeys) withIndexedPins() (*topicKeys, error) {
 
 // MayLackTombstone reports whether another partition than t may have had a tombstone for a key of t after a position, which a
 // trim or retention has deleted since.
-func (c *Catalog) MayLackTombstone(t *Topic, after record.Position) bool {
-	c.mu.RLock()
-	defer c.mu.RUnlock()
-	if after >= machine.OverlapOf(c.stagedPartitions(t.ID)).LossEnd {
+func (ks *Keys) MayLackTombstone(t *Topic, after record.Position) bool {
+	ks.c.mu.RLock()
+	defer ks.c.mu.RUnlock()
+	if after >= machine.OverlapOf(ks.c.stagedPartitions(t.ID)).LossEnd {
 		return false
 	}
-	for other := range c.stagedPartitions(t.ID) {
+	for other := range ks.c.stagedPartitions(t.ID) {
 		if other.ID != t.ID && (other.Keys.TombstoneEnd > 0 || other.Keys.Horizon > 0) {
 			return true
 		}

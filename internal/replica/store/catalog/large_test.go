@@ -55,7 +55,7 @@ func TestAReaderLoadsALargeRecordOnlyInItsTurn(t *testing.T) {
 				}
 			}
 			require.Empty(t, s.next(r, 1<<20))
-			position, _, err := s.Locate(s.partition(3), 1)
+			position, _, err := s.Records.Locate(s.partition(3), 1)
 			require.NoError(t, err)
 			require.EqualValues(t, 7, position)
 		}
@@ -66,7 +66,7 @@ func TestAScanForAKeyPassesLargeRecords(t *testing.T) {
 	s := openWithLargeRecords(t, 10) // more than one call may scan
 	for _, move := range []func(){func() {}, s.flush, s.evict} {
 		move()
-		found, calls := s.scanNewest(s.ReadOrScanKeyOfAll, "large0")
+		found, calls := s.scanNewest(s.Keys.ReadOrScanKeyOfAll, "large0")
 		require.Equal(t, []record.Position{10}, found)
 		require.Greater(t, calls, 1)
 		require.True(t, slices.Equal([]record.Position{0}, s.scanHistory("k", 10)))

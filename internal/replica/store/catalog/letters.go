@@ -16,11 +16,11 @@ type OwnLetters struct {
 }
 
 // OwnLettersOf examines dead, the dead-letter topic of t. It may wait for the bucket.
-func (c *Catalog) OwnLettersOf(t, dead Topic) OwnLetters {
+func (rs *Records) OwnLettersOf(t, dead Topic) OwnLetters {
 	if isYounger(&dead, &t) {
 		return OwnLetters{}
 	}
-	own, ok := c.lettersAfterFirstRecord(t, dead)
+	own, ok := rs.lettersAfterFirstRecord(t, dead)
 	if !ok {
 		return OwnLetters{First: dead.Next, CompleteFrom: math.MaxUint64}
 	}
@@ -37,18 +37,18 @@ func isYounger(a, b *Topic) bool {
 
 // lettersAfterFirstRecord uses the order of the log: a letter follows its record, and precedes all records of a later topic.
 // A failed read only leaves more letters in doubt.
-func (c *Catalog) lettersAfterFirstRecord(t, dead Topic) (_ OwnLetters, ok bool) {
+func (rs *Records) lettersAfterFirstRecord(t, dead Topic) (_ OwnLetters, ok bool) {
 	if t.Origin.ID != 0 || dead.Origin.ID != 0 { // a mirror may have copied one topic before the other
 		return OwnLetters{}, false
 	}
-	offset, err := c.OffsetFrom(t, 0)
+	offset, err := rs.OffsetFrom(t, 0)
 	if err != nil || offset >= t.ReadEnd() {
 		return OwnLetters{}, false
 	}
-	batches, err := c.Read(t, offset, 1, func(n int) []byte { return make([]byte, n) })
+	batches, err := rs.Read(t, offset, 1, func(n int) []byte { return make([]byte, n) })
 	if err != nil || len(batches) == 0 || batches[0].IsHole() {
 		return OwnLetters{}, false
 	}
-	first, err := c.OffsetFrom(dead, batches[0].Position)
+	first, err := rs.OffsetFrom(dead, batches[0].Position)
 	return OwnLetters{First: first, CompleteFrom: offset}, err == nil
 }

@@ -134,25 +134,25 @@ func (c *Catalog) dateDefault(list []Topic) []Topic {
 	return list
 }
 
-// Consumers returns a consistent snapshot of all cursors and queues, sorted by CompareListed. They are immutable.
-func (c *Catalog) Consumers() []*machine.Consumer {
-	c.mu.RLock()
-	defer c.mu.RUnlock()
-	return copyConsumers(c.consumers, record.Consumer{}, math.MaxInt)
+// List returns a consistent snapshot of all cursors and queues, sorted by CompareListed. They are immutable.
+func (cs *Consumers) List() []*machine.Consumer {
+	cs.c.mu.RLock()
+	defer cs.c.mu.RUnlock()
+	return copyConsumers(cs.all, record.Consumer{}, math.MaxInt)
 }
 
-// ConsumersFrom yields, in the order of CompareListed, the consumers of from's kind, beginning at that name. They are immutable.
-func (c *Catalog) ConsumersFrom(from record.Consumer) iter.Seq[*machine.Consumer] {
-	tree := c.consumers
+// From yields, in the order of CompareListed, the consumers of from's kind, beginning at that name. They are immutable.
+func (cs *Consumers) From(from record.Consumer) iter.Seq[*machine.Consumer] {
+	tree := cs.all
 	if from.Queue {
-		tree = c.queues
+		tree = cs.queues
 	}
 	return func(yield func(*machine.Consumer) bool) {
 		buf := make([]*machine.Consumer, 0, listStep+1)
 		for next := from; ; {
-			c.mu.RLock()
+			cs.c.mu.RLock()
 			list := appendConsumers(buf, tree, next, listStep+1)
-			c.mu.RUnlock()
+			cs.c.mu.RUnlock()
 			for _, k := range list[:min(len(list), listStep)] {
 				if k.Queue == from.Queue && !yield(k) {
 					return
@@ -207,7 +207,7 @@ func (c *Catalog) Moment(ctx context.Context) (Moment, error) {
 	}
 	topics, err := c.copyAllTopics()
 	m := Moment{
-		Version: c.Version(), Format: c.summary.Format, Consumers: copyConsumers(c.consumers, record.Consumer{}, math.MaxInt),
+		Version: c.Version(), Format: c.summary.Format, Consumers: copyConsumers(c.Consumers.all, record.Consumer{}, math.MaxInt),
 		Links: c.links, NextID: max(c.nextID, record.DefaultTopicID+1), Position: c.published,
 	}
 	for i, k := range m.Consumers {

@@ -58,9 +58,9 @@ func TestIndexesAgreeWithTheMachine(t *testing.T) {
 		n.checkFloors()
 		from := record.Consumer{Topic: name(), Name: name(), Queue: round%2 == 0}
 		want := slices.DeleteFunc(slices.Collect(n.m.Consumers()), func(c *machine.Consumer) bool { return c.Queue != from.Queue || c.Compare(from) < 0 })
-		require.Equal(t, want, slices.AppendSeq(want[:0:0], n.ConsumersFrom(from)))
+		require.Equal(t, want, slices.AppendSeq(want[:0:0], n.Consumers.From(from)))
 	}
-	require.Greater(t, len(n.Consumers()), 70, "more than one step of an iterator")
+	require.Greater(t, len(n.Consumers.List()), 70, "more than one step of an iterator")
 }
 
 func (n *node) checkTopics(prefix, after string, page int) {
@@ -87,7 +87,7 @@ func (n *node) checkConsumerCounts() {
 		want[record.Consumer{Topic: c.Topic, Queue: c.Queue}]++
 	}
 	for t := range n.m.Topics() {
-		cursors, queues := n.CountConsumers(t.Name)
+		cursors, queues := n.Consumers.Count(t.Name)
 		require.Equal(n.t, want[record.Consumer{Topic: t.Name}], cursors)
 		require.Equal(n.t, want[record.Consumer{Topic: t.Name, Queue: true}], queues)
 	}
@@ -108,12 +108,12 @@ func (n *node) checkFloors() {
 }
 
 func (n *node) checkLargest() {
-	require.True(n.t, n.MeasureSpace(n.View(), new(pack.Usage)))
-	holder, _ := n.Holder()
+	require.True(n.t, n.Space.Measure(n.View(), new(pack.Usage)))
+	holder, _ := n.Space.Holder()
 	var most, held, total uint64
 	for t, err := range n.All() {
 		require.NoError(n.t, err)
-		e, err := n.Extent(t)
+		e, err := n.Space.Extent(t)
 		require.NoError(n.t, err)
 		require.Equal(n.t, e.Bytes, e.Stored, "nothing is packed")
 		most, total = max(most, e.Stored), total+e.Stored
@@ -121,7 +121,7 @@ func (n *node) checkLargest() {
 			held = e.Held
 		}
 	}
-	backlog, _ := n.Backlog()
+	backlog, _ := n.Space.Backlog()
 	require.Equal(n.t, [2]uint64{most, total}, [2]uint64{held, backlog})
 }
 
@@ -147,7 +147,7 @@ func BenchmarkManyTopics(b *testing.B) {
 		}
 		b.Run(fmt.Sprint("space/", size), func(b *testing.B) {
 			for b.Loop() {
-				n.MeasureSpace(n.View(), new(pack.Usage))
+				n.Space.Measure(n.View(), new(pack.Usage))
 			}
 		})
 		b.Run(fmt.Sprint("page/", size), func(b *testing.B) {
@@ -156,7 +156,7 @@ func BenchmarkManyTopics(b *testing.B) {
 					require.NoError(b, err)
 					break
 				}
-				for range n.ConsumersFrom(record.Consumer{Topic: "topic-5"}) {
+				for range n.Consumers.From(record.Consumer{Topic: "topic-5"}) {
 					break
 				}
 			}
@@ -164,7 +164,7 @@ func BenchmarkManyTopics(b *testing.B) {
 		b.Run(fmt.Sprint("floors/", size), func(b *testing.B) {
 			for b.Loop() {
 				n.Floors()
-				n.Holder()
+				n.Space.Holder()
 			}
 		})
 		b.Run(fmt.Sprint("replace/", size), func(b *testing.B) {

@@ -197,7 +197,7 @@ func (m *merge) nextLarge(p *mergedPartition) (_ rank, ok bool) {
 	if m.isBackward {
 		offset--
 	}
-	position, ok := m.c.positionIfLarge(&p.Topic, offset)
+	position, ok := m.c.Records.positionIfLarge(&p.Topic, offset)
 	begin, _ := m.span(&record.Batch{Position: position, Count: 1})
 	return begin, ok
 }
@@ -252,13 +252,13 @@ func (m *merge) step(p *mergedPartition, stepBytes int, bound rank) error {
 		return m.stepBackward(p, stepBytes, bound)
 	}
 	// The indexes may show that it is not yet the turn of p. That saves reading a whole batch or chunk of each partition.
-	if head := m.rankAt(m.c.earliestPosition(&p.Topic, p.offset, m.positionAt(p.head))); head > p.head {
+	if head := m.rankAt(m.c.Records.earliestPosition(&p.Topic, p.offset, m.positionAt(p.head))); head > p.head {
 		m.move(p, p.offset, head)
 		return nil
 	}
 	q := m.nextPieces(p, stepBytes, m.buffer)
 	q.isMerged = true
-	pieces, err := m.c.readPieces(q)
+	pieces, err := m.c.Records.readPieces(q)
 	if err != nil {
 		return err
 	}
@@ -284,7 +284,7 @@ func (m *merge) nextPieces(p *mergedPartition, maxBytes int, buffer func(int) []
 func (m *merge) buffer(n int) []byte { return growing(&m.scratch)(n) }
 
 func (m *merge) locate(p *mergedPartition) error {
-	offset, err := m.c.OffsetFrom(p.Topic, m.positionAt(p.head))
+	offset, err := m.c.Records.OffsetFrom(p.Topic, m.positionAt(p.head))
 	if err != nil {
 		return err
 	}
@@ -372,7 +372,7 @@ func (m *merge) addToPool(p *mergedPartition, b record.Batch, frame *Frame) {
 // the sizes of records. So the window doubles while it is small, and a window that is too large is dropped for a smaller one.
 func (m *merge) stepBackward(p *mergedPartition, stepBytes int, bound rank) error {
 	if p.window == 0 {
-		lowest, err := m.c.EstimateLowest(p.Topic)
+		lowest, err := m.c.Records.EstimateLowest(p.Topic)
 		if err != nil {
 			return err
 		}
@@ -423,7 +423,7 @@ func (m *merge) recoverBackward(p *mergedPartition, from record.Offset, err erro
 // readWindow returns the batches from an offset up to p.offset, and their size. It gives up after twice stepBytes.
 func (m *merge) readWindow(p *mergedPartition, from record.Offset, stepBytes int) (window []record.Batch, size int, _ error) {
 	for at := from; at < p.offset && size < 2*stepBytes; {
-		batches, err := m.c.Read(p.Topic, at, stepBytes, m.buffer)
+		batches, err := m.c.Records.Read(p.Topic, at, stepBytes, m.buffer)
 		if err != nil || len(batches) == 0 || !batches[0].Has(at) {
 			return nil, 0, cmp.Or(err, ErrRestoring)
 		}
@@ -445,22 +445,22 @@ func (m *merge) readWindow(p *mergedPartition, from record.Offset, stepBytes int
 }
 
 // positionIfLarge returns the position of the record at an offset of t, if the indexes show that it is above 1 MiB.
-func (c *Catalog) positionIfLarge(t *Topic, offset record.Offset) (_ record.Position, ok bool) {
-	v := c.View()
-	if k := c.Packs.ChunkAt(v.Runs.Between(t.Floor, t.PositionAfter), t.ID, offset); k != nil {
+func (rs *Records) positionIfLarge(t *Topic, offset record.Offset) (_ record.Position, ok bool) {
+	v := rs.c.View()
+	if k := rs.c.Packs.ChunkAt(v.Runs.Between(t.Floor, t.PositionAfter), t.ID, offset); k != nil {
 		return k.Position, k.IsLarge()
 	}
-	a, err := c.log.FindInChain(t.chain(v), uint64(offset))
+	a, err := rs.c.log.FindInChain(t.chain(v), uint64(offset))
 	return record.Position(a.FirstOffset), err == nil && record.IsLarge(int(a.Len)) // the read reports an error
 }
 
 // earliestPosition returns a position at or before the first record of t from an offset on. That record is known not to lie
 // before the position from. It reads only indexes, and returns from if those do not tell more.
-func (c *Catalog) earliestPosition(t *Topic, offset record.Offset, from record.Position) record.Position {
-	v := c.View()
-	if from < v.Packed && c.Packs != nil {
+func (rs *Records) earliestPosition(t *Topic, offset record.Offset, from record.Position) record.Position {
+	v := rs.c.View()
+	if from < v.Packed && rs.c.Packs != nil {
 		// If the offset lies below the chunk, retention or compaction has removed it. Only a read can tell which.
-		k := c.Packs.FirstChunk(v.Runs.Between(from, t.PositionAfter), t.ID, from)
+		k := rs.c.Packs.FirstChunk(v.Runs.Between(from, t.PositionAfter), t.ID, from)
 		if k != nil && k.First == offset {
 			return max(from, k.Position)
 		} else if k != nil {
@@ -470,7 +470,7 @@ func (c *Catalog) earliestPosition(t *Topic, offset record.Offset, from record.P
 	if record.Position(offset) < t.split {
 		return from
 	}
-	a, err := c.log.FindInChain(t.chain(v), uint64(offset))
+	a, err := rs.c.log.FindInChain(t.chain(v), uint64(offset))
 	if err != nil { // the read reports it
 		return from
 	}

@@ -76,13 +76,13 @@ func refuseCopy(name record.Consumer) error {
 
 // Input returns a consumer, or nil, and its topic. Unlike Consumer, it also serves copies. It waits until the consumer is at
 // least as new as the entry at index, whose records must be readable.
-func (c *Catalog) Input(ctx context.Context, name record.Consumer, index uint64) (Topic, *machine.Consumer, error) {
-	if err := c.lockShown(ctx, index); err != nil {
+func (cs *Consumers) Input(ctx context.Context, name record.Consumer, index uint64) (Topic, *machine.Consumer, error) {
+	if err := cs.c.lockShown(ctx, index); err != nil {
 		return Topic{}, nil, err
 	}
-	defer c.mu.Unlock()
-	t, err := c.find(name.Topic)
-	if s, exists := c.consumers.Get(namedConsumer{name: name}); exists {
+	defer cs.c.mu.Unlock()
+	t, err := cs.c.find(name.Topic)
+	if s, exists := cs.all.Get(namedConsumer{name: name}); exists {
 		return t, s.state, err
 	}
 	return t, nil, err

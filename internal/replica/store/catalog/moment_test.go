@@ -20,7 +20,7 @@ func TestAMomentWaitsForTheConsumersOfItsRecords(t *testing.T) {
 	_, _, err := n.Snapshot(canceled)
 	require.ErrorIs(t, err, context.Canceled)
 
-	go n.ShowConsumers(n.m, map[record.Consumer]struct{}{name: {}})
+	go n.Consumers.Show(n.m, map[record.Consumer]struct{}{name: {}})
 	topics, consumers, err := n.Snapshot(t.Context())
 	require.NoError(t, err)
 	require.Equal(t, []record.Offset{1, 1}, []record.Offset{topics[0].Next, consumers[0].Next})

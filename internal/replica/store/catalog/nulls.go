@@ -11,20 +11,20 @@ import (
 // This file serves the null values that have become tombstones after they were written. See manifest.Nulls.
 
 // nullsOf returns the current Nulls of the topic with that id.
-func (c *Catalog) nullsOf(id uint64) manifest.Nulls {
-	c.mu.RLock()
-	defer c.mu.RUnlock()
-	if s := c.byID[id]; s != nil {
+func (ks *Keys) nullsOf(id uint64) manifest.Nulls {
+	ks.c.mu.RLock()
+	defer ks.c.mu.RUnlock()
+	if s := ks.c.byID[id]; s != nil {
 		return s.staged.Keys.Nulls
 	}
 	return manifest.Nulls{}
 }
 
 // allNulls returns the Nulls that are not zero, by topic; mu is held.
-func (c *Catalog) allNulls() map[uint64]manifest.Nulls {
+func (ks *Keys) allNulls() map[uint64]manifest.Nulls {
 	all := make(map[uint64]manifest.Nulls)
-	for id := range c.withKeysByID {
-		if n := c.byID[id].staged.Keys.Nulls; n.End > 0 {
+	for id := range ks.topicIDs {
+		if n := ks.c.byID[id].staged.Keys.Nulls; n.End > 0 {
 			all[id] = n
 		}
 	}

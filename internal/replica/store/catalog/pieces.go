@@ -8,8 +8,8 @@ import (
 // PieceOffset returns the first offset of count records that a topic got at a position, and that have left the log. The result
 // is exact while the packs have one of them. Otherwise it begins the last count offsets of the gap that they are in, so it never
 // names another stored record. PieceOffset does not wait for the bucket.
-func (c *Catalog) PieceOffset(topic string, at record.Position, count record.Offset) (_ record.Offset, ok bool) {
-	t, err := c.Find(topic)
+func (rs *Records) PieceOffset(topic string, at record.Position, count record.Offset) (_ record.Offset, ok bool) {
+	t, err := rs.c.Find(topic)
 	if err != nil {
 		return 0, false
 	}
@@ -17,8 +17,8 @@ func (c *Catalog) PieceOffset(topic string, at record.Position, count record.Off
 	t.Floor = 0 // unfinished jobs are stored below it
 	end := at + record.Position(count)
 	var next record.Offset // after the piece
-	err = c.withView(&t, func(v *View) error {
-		b, err := c.Packs.With(pack.NoWait).Find(v.Runs.Between(at, end), t.ID, at, anyTime)
+	err = rs.c.withView(&t, func(v *View) error {
+		b, err := rs.c.Packs.With(pack.NoWait).Find(v.Runs.Between(at, end), t.ID, at, anyTime)
 		if err != nil {
 			return err
 		}
@@ -26,7 +26,7 @@ func (c *Catalog) PieceOffset(topic string, at record.Position, count record.Off
 			next = b.First + record.Offset(end-b.Position)
 			return nil
 		}
-		p, err := c.seekIn(v, &t, max(end, v.Lowest), anyTime)
+		p, err := rs.seekIn(v, &t, max(end, v.Lowest), anyTime)
 		next = p.offset
 		return err
 	})

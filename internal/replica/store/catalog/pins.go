@@ -48,12 +48,12 @@ func (c *Catalog) Keeping() []uint64 {
 }
 
 // QueuesOf returns the queues of a topic, sorted. They are immutable but for their Jobs.
-func (c *Catalog) QueuesOf(topic string) (queues []*machine.Consumer) {
-	c.mu.RLock()
-	defer c.mu.RUnlock()
+func (cs *Consumers) QueuesOf(topic string) (queues []*machine.Consumer) {
+	cs.c.mu.RLock()
+	defer cs.c.mu.RUnlock()
 	from := namedConsumer{name: record.Consumer{Topic: topic}}
 	to := namedConsumer{name: record.Consumer{Topic: topic + "\x00"}}
-	c.queues.AscendRange(from, to, func(q namedConsumer) bool {
+	cs.queues.AscendRange(from, to, func(q namedConsumer) bool {
 		queues = append(queues, q.state)
 		return true
 	})
@@ -77,23 +77,23 @@ type chunkShare struct {
 // BytesBelow returns about how large the records of the jobs below an offset are, before compression.
 func (z *JobSizer) BytesBelow(c *Catalog, t Topic, queues jobs.Tables, end record.Offset) (bytes uint64, _ error) {
 	t = t.WithPins()
-	lowest, err := c.Lowest(t)
+	lowest, err := c.Records.Lowest(t)
 	if err != nil || !queues.Has(lowest, end) {
 		return 0, err
 	}
 	err = c.withView(&t, func(v *View) error {
-		unpacked, err := c.seekIn(v, &t, max(t.Floor, v.LogFloor()), anyTime)
+		unpacked, err := c.Records.seekIn(v, &t, max(t.Floor, v.LogFloor()), anyTime)
 		if err != nil {
 			return err
 		}
-		bytes, err = z.inPacks(c.packsOf(&t), v, &t, queues, lowest, min(unpacked.offset, end))
+		bytes, err = z.inPacks(c.Records.packsOf(&t), v, &t, queues, lowest, min(unpacked.offset, end))
 		if err != nil {
 			return err
 		}
 		for from, to := range queues.Ranges(max(lowest, unpacked.offset), end, z.Before) {
-			begin, after, err := c.bytesAround(v, &t, from)
+			begin, after, err := c.Space.bytesAround(v, &t, from)
 			if err == nil && to > from+1 {
-				_, after, err = c.bytesAround(v, &t, to-1)
+				_, after, err = c.Space.bytesAround(v, &t, to-1)
 			}
 			if err != nil {
 				return err
@@ -106,12 +106,12 @@ func (z *JobSizer) BytesBelow(c *Catalog, t Topic, queues jobs.Tables, end recor
 }
 
 // bytesAround returns about which of the topic's Bytes a record in the log takes. It reads only the index.
-func (c *Catalog) bytesAround(v *View, t *Topic, offset record.Offset) (from, to uint64, _ error) {
+func (sp *Space) bytesAround(v *View, t *Topic, offset record.Offset) (from, to uint64, _ error) {
 	i := uint64(offset)
 	if split := uint64(t.split); i < split {
 		return t.splitBytes / split * i, t.splitBytes / split * (i + 1), nil
 	}
-	a, err := c.log.FindInChain(t.chain(v), i)
+	a, err := sp.c.log.FindInChain(t.chain(v), i)
 	if err != nil {
 		return 0, 0, err
 	}

@@ -88,13 +88,13 @@ func (c *Catalog) JobQuota() jobs.Quota {
 }
 
 // JobUsage visits every queue, which is why Quotas does not include it.
-func (c *Catalog) JobUsage() JobUsage {
-	u := JobUsage{Quota: c.JobQuota()}
+func (cs *Consumers) JobUsage() JobUsage {
+	u := JobUsage{Quota: cs.c.JobQuota()}
 	if u.Rows == 0 {
 		return u
 	}
 	u.Rows = 0 // the tables may be newer than the summary
-	for q := range c.ConsumersFrom(record.Consumer{Queue: true}) {
+	for q := range cs.From(record.Consumer{Queue: true}) {
 		if q.JobRows == 0 {
 			continue
 		}

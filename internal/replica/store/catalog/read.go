@@ -12,6 +12,9 @@ import (
 	"github.com/logd-io/logd/pkg/commitlog"
 )
 
+// Records reads records from the log and the packs, and converts between their offsets, positions and times.
+type Records struct{ c *Catalog }
+
 // chain returns the description with which the log finds the batches appended to t since topics were enabled.
 func (t *Topic) chain(v *View) commitlog.Chain {
 	c := commitlog.Chain{Topic: t.ID, Next: uint64(t.Next), Bytes: t.Bytes, Floor: uint64(max(t.Floor, v.Packed))}
@@ -25,13 +28,13 @@ func (t *Topic) chain(v *View) commitlog.Chain {
 // least one. The buffer function provides the memory, as in commitlog.Log.ReadInto. The numbers in a
 // *commitlog.OutOfRangeError are offsets of the topic, not positions. Erased records come as placeholders, and
 // compacted and aborted ones as holes. It ends at t.ReadEnd.
-func (c *Catalog) Read(t Topic, offset record.Offset, maxBytes int, buffer func(int) []byte) ([]record.Batch, error) {
-	return c.read(&t, offset, maxBytes, buffer, func(v *View) ([]record.Batch, error) { return c.readLog(v, &t, offset, maxBytes, buffer) })
+func (rs *Records) Read(t Topic, offset record.Offset, maxBytes int, buffer func(int) []byte) ([]record.Batch, error) {
+	return rs.read(&t, offset, maxBytes, buffer, func(v *View) ([]record.Batch, error) { return rs.readLog(v, &t, offset, maxBytes, buffer) })
 }
 
 // ReadFrom is Read for a reader that continues after the last batch. The first batch begins exactly at the offset.
-func (c *Catalog) ReadFrom(t Topic, offset record.Offset, maxBytes int, buffer func(int) []byte) ([]record.Batch, error) {
-	batches, err := c.Read(t, offset, maxBytes, buffer)
+func (rs *Records) ReadFrom(t Topic, offset record.Offset, maxBytes int, buffer func(int) []byte) ([]record.Batch, error) {
+	batches, err := rs.Read(t, offset, maxBytes, buffer)
 	if err != nil {
 		return nil, err
 	}
@@ -65,8 +68,8 @@ func beginAt(batches []record.Batch, offset record.Offset, maxBytes int) ([]reco
 
 // Locate returns the position of the record of t at offset, and when it was appended, in unix ns. In a hole both are made up. That
 // position still divides the topic's records at the offset.
-func (c *Catalog) Locate(t Topic, offset record.Offset) (_ record.Position, appended int64, _ error) {
-	b, _, err := c.locate(&t, offset)
+func (rs *Records) Locate(t Topic, offset record.Offset) (_ record.Position, appended int64, _ error) {
+	b, _, err := rs.locate(&t, offset)
 	if err != nil {
 		return 0, 0, err
 	}
@@ -75,8 +78,8 @@ func (c *Catalog) Locate(t Topic, offset record.Offset) (_ record.Position, appe
 
 // Probe returns when the record of t at offset was appended. If it is compacted or aborted, Probe instead returns where the hole ends.
 // Another hole may follow.
-func (c *Catalog) Probe(t Topic, offset record.Offset) (appended int64, holeEnd record.Offset, _ error) {
-	b, isHole, err := c.locate(&t, offset)
+func (rs *Records) Probe(t Topic, offset record.Offset) (appended int64, holeEnd record.Offset, _ error) {
+	b, isHole, err := rs.locate(&t, offset)
 	if isHole && t.AllowsHoles() {
 		return 0, b.Next(), nil
 	}
@@ -84,21 +87,21 @@ func (c *Catalog) Probe(t Topic, offset record.Offset) (appended int64, holeEnd 
 }
 
 // locate returns the batch at an offset. It reads no records from the log, and no large one from a pack.
-func (c *Catalog) locate(partition *Topic, offset record.Offset) (_ record.Batch, isHole bool, _ error) {
+func (rs *Records) locate(partition *Topic, offset record.Offset) (_ record.Batch, isHole bool, _ error) {
 	t := new(partition.WithOpen()) // a position and a time reveal nothing of a record
-	if v := c.View(); t.LargestPart > 0 && t.Pins.From <= offset && offset < t.Next && !v.Aborted.Has(t.ID, offset) {
+	if v := rs.c.View(); t.LargestPart > 0 && t.Pins.From <= offset && offset < t.Next && !v.Aborted.Has(t.ID, offset) {
 		// No cache has such a record, so each scrape of the consumers' ages would decompress it again.
-		k := c.Packs.ChunkAt(v.Runs.Between(t.Floor, t.PositionAfter), t.ID, offset)
+		k := rs.c.Packs.ChunkAt(v.Runs.Between(t.Floor, t.PositionAfter), t.ID, offset)
 		if k != nil && k.IsLarge() && k.Position >= max(t.Floor, v.Lowest) {
 			return record.Batch{First: k.First, Position: k.Position, Count: 1, Timestamp: k.Newest}, false, nil
 		}
 	}
 	var a commitlog.Applied
-	batches, err := c.read(t, offset, 0, nil, func(v *View) (_ []record.Batch, err error) {
+	batches, err := rs.read(t, offset, 0, nil, func(v *View) (_ []record.Batch, err error) {
 		if record.Position(offset) < t.split {
-			a, err = c.log.BatchAt(uint64(offset))
+			a, err = rs.c.log.BatchAt(uint64(offset))
 		} else {
-			a, err = c.log.FindInChain(t.chain(v), uint64(offset))
+			a, err = rs.c.log.FindInChain(t.chain(v), uint64(offset))
 		}
 		if err != nil || v.Aborted.Has(t.ID, offset) {
 			a.Len = 0
@@ -112,15 +115,15 @@ func (c *Catalog) locate(partition *Topic, offset record.Offset) (_ record.Batch
 }
 
 // WithCleanState runs a read of t, and returns the state of its compaction meanwhile (K2). A topic may have got keys since its lookup.
-func (c *Catalog) WithCleanState(t *Topic, read func()) (s record.CleanState) {
+func (rs *Records) WithCleanState(t *Topic, read func()) (s record.CleanState) {
 	if t.HasKeys() {
-		s.Clean = c.KeysOf(t.ID).Clean
+		s.Clean = rs.c.KeysOf(t.ID).Clean
 	}
 	read()
 	// Clean is from before the read, and Horizon from after it. Otherwise a compaction during the read could go
 	// unnoticed.
 	after := t.Topic
-	after.Keys = c.KeysOf(t.ID)
+	after.Keys = rs.c.KeysOf(t.ID)
 	s.HasKeys = after.AllowsHoles()
 	s.Horizon = after.Keys.Horizon
 	s.DecidedAt = t.Transactions.DecidedAt
@@ -128,17 +131,17 @@ func (c *Catalog) WithCleanState(t *Topic, read func()) (s record.CleanState) {
 }
 
 // read looks for an offset in the log, and then in the packs.
-func (c *Catalog) read(t *Topic, offset record.Offset, maxBytes int, buffer func(int) []byte, fromLog func(*View) ([]record.Batch, error)) (batches []record.Batch, _ error) {
+func (rs *Records) read(t *Topic, offset record.Offset, maxBytes int, buffer func(int) []byte, fromLog func(*View) ([]record.Batch, error)) (batches []record.Batch, _ error) {
 	if offset >= t.ReadEnd() || offset < t.Pins.From {
-		return nil, c.OutOfRange(*t, offset)
+		return nil, rs.OutOfRange(*t, offset)
 	}
-	err := c.withView(t, func(v *View) (err error) {
+	err := rs.c.withView(t, func(v *View) (err error) {
 		isInLog := t.mayHaveInLog(v, offset)
 		if isInLog {
 			batches, err = fromLog(v)
 		}
 		if !isInLog || isOutOfRange(err) {
-			batches, err = c.readPacks(v, t, offset, maxBytes, buffer)
+			batches, err = rs.readPacks(v, t, offset, maxBytes, buffer)
 		}
 		batches = v.visibilityOf(t).ShowAll(batches)
 		return err
@@ -157,15 +160,15 @@ func isOutOfRange(err error) bool {
 }
 
 // readPacks reads an offset that the log lacks. It is out of range only if it lies below the topic's floor (S3).
-func (c *Catalog) readPacks(v *View, t *Topic, offset record.Offset, maxBytes int, buffer func(int) []byte) ([]record.Batch, error) {
-	read := c.packsOf(t).ReadInto
-	isSparse := c.Visibility(t).IsSparse()
+func (rs *Records) readPacks(v *View, t *Topic, offset record.Offset, maxBytes int, buffer func(int) []byte) ([]record.Batch, error) {
+	read := rs.packsOf(t).ReadInto
+	isSparse := rs.c.Visibility(t).IsSparse()
 	if isSparse {
-		read = c.packsOf(t).ReadSparse
+		read = rs.packsOf(t).ReadSparse
 	}
 	batches, err := read(v.Runs.Between(t.Floor, t.PositionAfter), t.ID, offset, maxBytes, buffer)
 	if isSparse && batches == nil && err == nil {
-		batches, err = c.lastHole(v, t, offset)
+		batches, err = rs.lastHole(v, t, offset)
 	}
 	// The view may be newer than t. A hole among the later records must not count below.
 	batches = batches[:sort.Search(len(batches), func(i int) bool { return batches[i].First >= t.Next })]
@@ -175,12 +178,12 @@ func (c *Catalog) readPacks(v *View, t *Topic, offset record.Offset, maxBytes in
 	}
 	// By the floor of t, records that retention has deleted since would pass for a hole, and be skipped silently.
 	current := *t
-	now, findErr := c.FindID(t.ID)
+	now, findErr := rs.c.FindID(t.ID)
 	if findErr == nil {
 		current.Floor = max(t.Floor, now.Floor)
 		current.Pins = now.Pins
 	}
-	lowest, lowestErr := c.ReadableFrom(current, offset)
+	lowest, lowestErr := rs.ReadableFrom(current, offset)
 	if isFound && cmp.Or(findErr, lowestErr) == nil && offset >= lowest { // so retention has made none of the holes
 		return batches, nil
 	}
@@ -192,20 +195,20 @@ func (c *Catalog) readPacks(v *View, t *Topic, offset record.Offset, maxBytes in
 }
 
 // lastHole returns the hole from an offset up to the topic's first unpacked record, or nothing.
-func (c *Catalog) lastHole(v *View, t *Topic, offset record.Offset) ([]record.Batch, error) {
-	end, err := c.seekIn(v, t, v.Packed, anyTime)
+func (rs *Records) lastHole(v *View, t *Topic, offset record.Offset) ([]record.Batch, error) {
+	end, err := rs.seekIn(v, t, v.Packed, anyTime)
 	if err != nil || offset >= end.offset {
 		return nil, err
 	}
 	return []record.Batch{pack.Hole(offset, end.offset, min(v.Packed, t.PositionAfter), 0)}, nil
 }
 
-// OutOfRange returns the *commitlog.OutOfRangeError for an offset outside t. If [Catalog.Lowest] fails, it returns
+// OutOfRange returns the *commitlog.OutOfRangeError for an offset outside t. If [Records.Lowest] fails, it returns
 // that error instead.
-func (c *Catalog) OutOfRange(t Topic, offset record.Offset) error {
-	lowest, err := c.EstimateLowest(t)
+func (rs *Records) OutOfRange(t Topic, offset record.Offset) error {
+	lowest, err := rs.EstimateLowest(t)
 	if lowest <= offset && offset < t.Next {
-		lowest, err = c.Lowest(t)
+		lowest, err = rs.Lowest(t)
 	}
 	if err != nil {
 		return err

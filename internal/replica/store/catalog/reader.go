@@ -129,8 +129,8 @@ type readPartition struct {
 }
 
 // NewReader returns a reader. It reads nothing yet, and its only error is ErrBookmark.
-func (c *Catalog) NewReader(q Query) (*Reader, error) {
-	r := &Reader{c: c, query: q, merge: newMerge(c, q.Backward), partitions: make(map[int]*readPartition), position: q.Position}
+func (rs *Records) NewReader(q Query) (*Reader, error) {
+	r := &Reader{c: rs.c, query: q, merge: newMerge(rs.c, q.Backward), partitions: make(map[int]*readPartition), position: q.Position}
 	r.header = bookmarkHeader(&q)
 	if q.Offsets != nil {
 		r.position = 0
@@ -176,15 +176,15 @@ func (r *Reader) LogEnd() record.Position { return r.logEnd }
 
 // Read returns the next batches: at least one, and otherwise at most maxBytes. A page may be short, as where the packs end.
 // Read returns none only at the end of the topic or the range, or at an open transaction, and does not wait for more.
-// The buffer function may provide the memory, as in Catalog.Read.
+// The buffer function may provide the memory, as in Records.Read.
 //
-// Besides the errors above, it returns those of Catalog.Read, and ErrNotFound once the topic is deleted. After an error, Read
+// Besides the errors above, it returns those of Records.Read, and ErrNotFound once the topic is deleted. After an error, Read
 // may be called again, and skips nothing. It keeps what it has read so far, so with pack.NoWait it gets further each time.
 func (r *Reader) Read(maxBytes int, buffer func(int) []byte) ([]PartitionBatch, error) {
 	return r.ReadWithFrames(maxBytes, NoFrames, buffer)
 }
 
-// ReadWithFrames is Read for a caller that knows PartitionBatch.Frame. It gets frames as from Catalog.ReadPieces, where the order
+// ReadWithFrames is Read for a caller that knows PartitionBatch.Frame. It gets frames as from Records.ReadPieces, where the order
 // allows that: while only one partition has unread records, and otherwise if a frame has consecutive positions. A backward reader
 // gets none.
 func (r *Reader) ReadWithFrames(maxBytes int, frames FrameLimit, buffer func(int) []byte) ([]PartitionBatch, error) {
@@ -322,14 +322,14 @@ func (r *Reader) checkOffsets(topics []Topic) error {
 
 func (r *Reader) checkOffset(t Topic, offset record.Offset) error {
 	if offset > t.Next {
-		return r.c.OutOfRange(t, offset)
+		return r.c.Records.OutOfRange(t, offset)
 	}
 	if r.query.Backward || r.resumed != nil { // neither needs the records from the offset on
 		return nil
 	}
-	readable, err := r.c.ReadableFrom(t, offset)
+	readable, err := r.c.Records.ReadableFrom(t, offset)
 	if err == nil && readable > offset {
-		return fmt.Errorf("%w: %w", ErrRecordsMissed, r.c.OutOfRange(t, offset))
+		return fmt.Errorf("%w: %w", ErrRecordsMissed, r.c.Records.OutOfRange(t, offset))
 	}
 	return err
 }
@@ -410,7 +410,7 @@ func (r *Reader) soleSource() *readPartition {
 
 // readDirectly reads a page from one partition into the caller's memory, without a copy.
 func (r *Reader) readDirectly(p *readPartition, maxBytes int, buffer func(int) []byte) ([]PartitionBatch, error) {
-	pieces, err := r.c.readPieces(r.merge.nextPieces(p.mergedPartition, maxBytes, buffer))
+	pieces, err := r.c.Records.readPieces(r.merge.nextPieces(p.mergedPartition, maxBytes, buffer))
 	if err != nil {
 		return nil, r.recoverFrom(p.mergedPartition, err)
 	}

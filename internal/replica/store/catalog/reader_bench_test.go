@@ -23,7 +23,7 @@ func liveHeap() float64 {
 	return float64(stats.HeapAlloc)
 }
 
-// BenchmarkReader reads 64 MB of a topic in pages of 1 MiB. "offsets" is Catalog.ReadFrom, for comparison with one partition.
+// BenchmarkReader reads 64 MB of a topic in pages of 1 MiB. "offsets" is Records.ReadFrom, for comparison with one partition.
 // held-MiB is the most that the heap has grown between two pages, with the page and the node's full caches.
 func BenchmarkReader(b *testing.B) {
 	for _, partitions := range []uint32{1, 8, 1000} {
@@ -64,7 +64,7 @@ func benchOffsets(b *testing.B, s *store) {
 	memory := make([]byte, 0, 3*benchPageBytes)
 	for b.Loop() {
 		for t, at := s.partition(0), record.Offset(0); at < t.Next; t = s.partition(0) {
-			batches, err := s.ReadFrom(t, at, benchPageBytes, func(n int) []byte { return memory[:n] })
+			batches, err := s.Records.ReadFrom(t, at, benchPageBytes, func(n int) []byte { return memory[:n] })
 			require.NoError(b, err)
 			at = batches[len(batches)-1].Next()
 		}
@@ -77,9 +77,9 @@ func BenchmarkKeyScan(b *testing.B) {
 		b.Run(fmt.Sprint("partitions=", partitions), func(b *testing.B) {
 			s := openStore(b, record.TopicConfig{Partitions: partitions})
 			s.spread(benchBatches, benchRecordsInBatch, benchRecordBytes)
-			scan := s.ReadOrScanKeyOfAll
+			scan := s.Keys.ReadOrScanKeyOfAll
 			if partitions == 1 {
-				scan = s.ReadOrScanKey
+				scan = s.Keys.ReadOrScanKey
 			}
 			for _, place := range places[:2] {
 				place.move(s)

@@ -167,7 +167,7 @@ func (w *world) follow() *follower {
 	case 1:
 		f.query.Offsets = map[int]record.Offset{}
 		for partition := range w.Partitions(orders) {
-			lowest, err := w.Lowest(w.partition(partition))
+			lowest, err := w.Records.Lowest(w.partition(partition))
 			require.NoError(w.t, err)
 			kept := w.in(partition)[lowest:]
 			if isRead := f.query.Partition == catalog.AllPartitions || f.query.Partition == partition; isRead && len(kept) > 0 && w.random.IntN(3) > 0 {

@@ -105,7 +105,7 @@ func TestAFloorBehindAReaderDoesNotStopItAtAHole(t *testing.T) {
 			}
 			s.compact(0, false)
 			s.expire(5)
-			lowest, err := s.Lowest(s.partition(0))
+			lowest, err := s.Records.Lowest(s.partition(0))
 			require.NoError(t, err)
 			require.EqualValues(t, 3, lowest, "the floor has deleted only offset 0")
 			require.Equal(t, want, s.next(s.resume(whole(false), r), 1<<20))
@@ -283,7 +283,7 @@ func TestABookmarkFitsOnlyItsQuery(t *testing.T) {
 		q := whole(false)
 		q.Bookmark = bookmark
 		change(&q)
-		_, err := s.NewReader(q)
+		_, err := s.Records.NewReader(q)
 		require.ErrorIs(t, err, catalog.ErrBookmark, cause)
 		require.ErrorContains(t, err, cause)
 	}
@@ -293,7 +293,7 @@ func TestABookmarkFitsOnlyItsQuery(t *testing.T) {
 func checkBookmark(t *testing.T, s *store, valid, text string) {
 	q := whole(false)
 	q.Bookmark = text
-	r, err := s.NewReader(q)
+	r, err := s.Records.NewReader(q)
 	if err != nil {
 		require.ErrorIs(t, err, catalog.ErrBookmark)
 	} else if text != "" {

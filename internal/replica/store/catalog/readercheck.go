@@ -70,7 +70,7 @@ func (r *Reader) recoverFrom(p *mergedPartition, err error) error {
 	if findErr != nil {
 		return findErr
 	}
-	lowest, lowestErr := r.c.ReadableFrom(now.with(r.query.Patience), p.offset)
+	lowest, lowestErr := r.c.Records.ReadableFrom(now.with(r.query.Patience), p.offset)
 	floor, exists := r.c.stagedFloor(p.ID) // after the search, so that it covers all that the search has seen deleted
 	if failure := cmp.Or(lowestErr, checkLoads()); failure != nil {
 		return failure

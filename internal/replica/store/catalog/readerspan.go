@@ -168,7 +168,7 @@ func (r *Reader) resolveFrom(topics []Topic) (map[int]record.Offset, error) {
 	}
 	// A partition may have fewer records left. Those were gone before the reader began, so it has not missed them.
 	readable := map[int]record.Offset{}
-	return readable, findInEach(readable, topics, func(t Topic) (record.Offset, error) { return r.c.ReadableFrom(t, lows[partitionOf(t.Name)]) })
+	return readable, findInEach(readable, topics, func(t Topic) (record.Offset, error) { return r.c.Records.ReadableFrom(t, lows[partitionOf(t.Name)]) })
 }
 
 func lowered(offsets map[int]record.Offset, by uint64) map[int]record.Offset {
@@ -188,7 +188,7 @@ func (s *boundSearch) findPosition(c *Catalog, topics []Topic) error {
 	case s.point.Time != nil:
 		// The search may take several calls. A partition that it has finished may get records meanwhile, which lie after this end.
 		s.logEnd = cmp.Or(s.logEnd, new(topics[0].Position))
-		err := findInEach(s.positions, topics, func(t Topic) (record.Position, error) { return c.positionAt(t, *s.point.Time) })
+		err := findInEach(s.positions, topics, func(t Topic) (record.Position, error) { return c.Records.positionAt(t, *s.point.Time) })
 		if err != nil {
 			return err
 		}
@@ -202,18 +202,18 @@ func (s *boundSearch) findPosition(c *Catalog, topics []Topic) error {
 }
 
 // positionAt returns the position of the first record of t that was appended at or after a time, or else the log's end.
-func (c *Catalog) positionAt(t Topic, unixNano int64) (record.Position, error) {
-	offset, err := c.OffsetAt(t, unixNano)
+func (rs *Records) positionAt(t Topic, unixNano int64) (record.Position, error) {
+	offset, err := rs.OffsetAt(t, unixNano)
 	if err != nil || offset >= t.Next {
 		return t.Position, err
 	}
-	position, _, err := c.Locate(t, offset)
+	position, _, err := rs.Locate(t, offset)
 	return position, err
 }
 
 // findOffsets returns each partition's first offset from the bound's position on.
 func (s *boundSearch) findOffsets(c *Catalog, topics []Topic) (map[int]record.Offset, error) {
-	return s.offsets, findInEach(s.offsets, topics, func(t Topic) (record.Offset, error) { return c.OffsetFrom(t, s.position) })
+	return s.offsets, findInEach(s.offsets, topics, func(t Topic) (record.Offset, error) { return c.Records.OffsetFrom(t, s.position) })
 }
 
 // findInEach adds the result of find for each partition that found lacks.

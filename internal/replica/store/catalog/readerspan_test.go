@@ -94,7 +94,7 @@ func TestTheBookmarkOfACompleteRangeBeginsTheNext(t *testing.T) {
 	require.Equal(t, "0:0 1:0", s.next(r, 1<<20))
 	q.Bookmark = r.Bookmark()
 	q.Until = nil
-	_, err := s.NewReader(q)
+	_, err := s.Records.NewReader(q)
 	require.ErrorIs(t, err, catalog.ErrBookmark, "it could skip the records that the range has left out")
 }
 

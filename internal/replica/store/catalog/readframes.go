@@ -33,9 +33,9 @@ func (p Piece) Next() record.Offset {
 //
 // A frame counts towards maxBytes with its memory, but with at least a quarter of its decoded size. ReadPieces may call the
 // buffer function several times.
-func (c *Catalog) ReadPieces(t Topic, offset record.Offset, maxBytes int, frames FrameLimit, buffer func(int) []byte) ([]Piece, error) {
+func (rs *Records) ReadPieces(t Topic, offset record.Offset, maxBytes int, frames FrameLimit, buffer func(int) []byte) ([]Piece, error) {
 	wanted := manifest.Range{From: offset, To: t.ReadEnd()}
-	return c.readPieces(pieceQuery{topic: t, wanted: wanted, maxBytes: maxBytes, frames: frames, buffer: buffer})
+	return rs.readPieces(pieceQuery{topic: t, wanted: wanted, maxBytes: maxBytes, frames: frames, buffer: buffer})
 }
 
 // pieceQuery asks for the first records of a range.
@@ -51,8 +51,8 @@ type pieceQuery struct {
 }
 
 // readDecoded returns one piece without a frame.
-func (c *Catalog) readDecoded(q pieceQuery) ([]Piece, error) {
-	batches, err := c.ReadFrom(q.topic, q.wanted.From, q.maxBytes, q.buffer)
+func (rs *Records) readDecoded(q pieceQuery) ([]Piece, error) {
+	batches, err := rs.ReadFrom(q.topic, q.wanted.From, q.maxBytes, q.buffer)
 	if err != nil {
 		return nil, err
 	}
@@ -70,25 +70,25 @@ func endAt(batches []record.Batch, end record.Offset) []record.Batch {
 	return batches
 }
 
-func (c *Catalog) readPieces(q pieceQuery) ([]Piece, error) {
+func (rs *Records) readPieces(q pieceQuery) ([]Piece, error) {
 	if q.frames == NoFrames {
-		return c.readDecoded(q)
+		return rs.readDecoded(q)
 	}
 	for {
 		var r pieceRead
-		err := c.withView(&q.topic, func(v *View) error {
-			r = pieceRead{pieceQuery: &q, c: c, view: v, rule: v.frameRuleOf(&q.topic), next: q.wanted.From, left: q.maxBytes}
+		err := rs.c.withView(&q.topic, func(v *View) error {
+			r = pieceRead{pieceQuery: &q, c: rs.c, view: v, rule: v.frameRuleOf(&q.topic), next: q.wanted.From, left: q.maxBytes}
 			return r.run()
 		})
 		if err != nil {
 			return nil, err
 		}
 		// An erasure or a trim may have landed during the read.
-		now, err := c.FindID(q.topic.ID)
+		now, err := rs.c.FindID(q.topic.ID)
 		if err != nil || now.Next < q.topic.Next || now.Floor < q.topic.Floor {
-			return c.readDecoded(q) // the topic is deleted, or the node replays its log. So it has no newer rule to ask
+			return rs.readDecoded(q) // the topic is deleted, or the node replays its log. So it has no newer rule to ask
 		}
-		if pieces := r.stillShown(c.View(), &now); len(pieces) > 0 {
+		if pieces := r.stillShown(rs.c.View(), &now); len(pieces) > 0 {
 			return pieces, nil
 		}
 		q.topic = now.with(q.topic.patience)
@@ -128,7 +128,7 @@ func (r *pieceRead) run() error {
 	case err != nil:
 		return err
 	case r.next >= r.topic.ReadEnd():
-		return r.c.OutOfRange(r.topic, r.next)
+		return r.c.Records.OutOfRange(r.topic, r.next)
 	}
 	return fmt.Errorf("read from %d: no batch has that offset", r.next)
 }
@@ -171,7 +171,7 @@ func (r *pieceRead) addBatches(batches []record.Batch, end record.Offset) {
 // readLog collects from the log, where each compressed batch is a frame.
 func (r *pieceRead) readLog() error {
 	maxDecoded := maxExpansion * min(r.maxBytes, math.MaxInt/maxExpansion)
-	stored, err := r.c.readLogAsStored(r.view, &r.topic, r.next, r.maxBytes, maxDecoded, r.buffer)
+	stored, err := r.c.Records.readLogAsStored(r.view, &r.topic, r.next, r.maxBytes, maxDecoded, r.buffer)
 	for err == nil && len(stored) > 0 && stored[0].Has(r.next) && r.wantsMore() {
 		count := 1
 		if stored[0].Frame != nil {
@@ -210,7 +210,7 @@ func (r *pieceRead) addCompressed(b *storedBatch) error {
 		return nil
 	}
 	// With a lower limit, the log would decode into memory of its own, which the caller's reservation would miss.
-	batches, err := r.c.readLog(r.view, &r.topic, r.next, b.Size, r.buffer)
+	batches, err := r.c.Records.readLog(r.view, &r.topic, r.next, b.Size, r.buffer)
 	if err != nil {
 		return err
 	}
@@ -241,7 +241,7 @@ func (r *pieceRead) chunkMayPass(k *pack.Chunk) bool {
 func (r *pieceRead) stepInPacks() error {
 	t := &r.topic
 	runs := r.view.Runs.Between(t.Floor, t.PositionAfter)
-	chunks, err := r.c.packsOf(t).ReadCompressed(runs, pack.CompressedRead{
+	chunks, err := r.c.Records.packsOf(t).ReadCompressed(runs, pack.CompressedRead{
 		Topic: t.ID, Offset: r.next, Buffer: r.buffer,
 		MaxStored: math.MaxInt, MaxBytes: math.MaxInt, // take applies the limit
 		MayPass: func(k *pack.Chunk) bool { return r.chunkMayPass(k) && r.take(costOfChunk(k)) },
@@ -264,7 +264,7 @@ func (r *pieceRead) stepInPacks() error {
 		}
 		bytes = r.left
 	}
-	batches, err := r.c.ReadFrom(*t, r.next, bytes, r.buffer)
+	batches, err := r.c.Records.ReadFrom(*t, r.next, bytes, r.buffer)
 	if err == nil {
 		r.addBatches(batches, end)
 	}

@@ -120,7 +120,7 @@ func showPieces(pieces []catalog.Piece) string {
 // piecesOf returns one read of a partition.
 func (s *store) piecesOf(partition int, offset record.Offset) string {
 	s.t.Helper()
-	pieces, err := s.ReadPieces(s.partition(partition), offset, 1<<20, catalog.MaxFrameBytes, allocate)
+	pieces, err := s.Records.ReadPieces(s.partition(partition), offset, 1<<20, catalog.MaxFrameBytes, allocate)
 	require.NoError(s.t, err)
 	return showPieces(pieces)
 }
@@ -165,10 +165,10 @@ func TestOnlyDoubtfulFramesAreDecoded(t *testing.T) {
 		s.trim(0, 1)
 		require.Equal(t, "1 2 3 [4-8] 8 9 10 11 12erased [13-17]", s.piecesOf(0, 1))
 		for _, topic := range []catalog.Topic{s.partition(0), before} {
-			_, err := s.ReadPieces(topic, 0, 1<<20, catalog.MaxFrameBytes, allocate)
+			_, err := s.Records.ReadPieces(topic, 0, 1<<20, catalog.MaxFrameBytes, allocate)
 			require.Equal(t, &commitlog.OutOfRangeError{Offset: 0, Lowest: 1, Next: 17}, err)
 		}
-		_, err := s.ReadPieces(s.partition(0), 17, 1<<20, catalog.MaxFrameBytes, allocate)
+		_, err := s.Records.ReadPieces(s.partition(0), 17, 1<<20, catalog.MaxFrameBytes, allocate)
 		require.Equal(t, &commitlog.OutOfRangeError{Offset: 17, Lowest: 1, Next: 17}, err)
 	})
 }
@@ -178,7 +178,7 @@ func TestAReadOfFramesHasLimits(t *testing.T) {
 		s.putFramesIn(0, 0, 0)
 		move()
 		read := func(maxBytes int, frames catalog.FrameLimit) string {
-			pieces, err := s.ReadPieces(s.partition(0), 0, maxBytes, frames, allocate)
+			pieces, err := s.Records.ReadPieces(s.partition(0), 0, maxBytes, frames, allocate)
 			require.NoError(t, err)
 			return showPieces(pieces)
 		}
@@ -195,7 +195,7 @@ func TestAFrameIsDecodedIntoTheCallersMemory(t *testing.T) {
 	s.allowFrames()
 	s.putFramesIn(0, 0)
 	provided := 0
-	pieces, err := s.ReadPieces(s.partition(0), 1, 1<<20, catalog.MaxFrameBytes, func(n int) []byte {
+	pieces, err := s.Records.ReadPieces(s.partition(0), 1, 1<<20, catalog.MaxFrameBytes, func(n int) []byte {
 		provided += n
 		return allocate(n)
 	})
@@ -230,13 +230,13 @@ func TestACorruptFrameStaysOnTheNodeAndAwaitsRepair(t *testing.T) {
 				s.putFrame(0, value(key, 20<<10))
 			}
 			places[i].move(s)
-			pieces, err := s.ReadPieces(s.partition(0), 0, 1<<20, catalog.MaxFrameBytes, allocate)
+			pieces, err := s.Records.ReadPieces(s.partition(0), 0, 1<<20, catalog.MaxFrameBytes, allocate)
 			require.NoError(t, err)
 			require.Equal(t, "[0-1] [1-2] [2-3]", showPieces(pieces))
 
 			corrupt(t, disk, dir, pieces[1].Frame.Data)
 			require.Equal(t, "[0-1]", s.piecesOf(0, 0))
-			_, err = s.ReadPieces(s.partition(0), 1, 1<<20, catalog.MaxFrameBytes, allocate)
+			_, err = s.Records.ReadPieces(s.partition(0), 1, 1<<20, catalog.MaxFrameBytes, allocate)
 			if dir == "log" {
 				require.ErrorAs(t, err, new(*commitlog.CorruptError))
 			} else {
@@ -256,7 +256,7 @@ func TestNoFrameReachesBeyondTheReadersEnd(t *testing.T) {
 	s.put(0, value("k", 10<<10))
 	s.flush()
 	require.Equal(t, "[0-2]", s.piecesOf(0, 0))
-	pieces, err := s.ReadPieces(earlier, 0, 1<<20, catalog.MaxFrameBytes, allocate)
+	pieces, err := s.Records.ReadPieces(earlier, 0, 1<<20, catalog.MaxFrameBytes, allocate)
 	require.NoError(t, err)
 	require.Equal(t, "0", showPieces(pieces))
 }
@@ -271,7 +271,7 @@ func TestAFrameWithANullValueIsDecodedOnceThatIsATombstone(t *testing.T) {
 		require.Equal(t, "[0-2]", s.piecesOf(0, 0))
 		s.setKeys(record.KeysNewest)
 		require.Equal(t, "0 1tombstone", s.piecesOf(0, 0))
-		pieces, err := s.ReadPieces(before, 0, 1<<20, catalog.MaxFrameBytes, allocate)
+		pieces, err := s.Records.ReadPieces(before, 0, 1<<20, catalog.MaxFrameBytes, allocate)
 		require.NoError(t, err)
 		require.Equal(t, "0 1tombstone", showPieces(pieces))
 	})
@@ -305,7 +305,7 @@ func TestNoFrameEscapesAChangeDuringTheRead(t *testing.T) {
 				s.putFramesIn(0, 0)
 				move()
 				change := c.change
-				pieces, err := s.ReadPieces(s.partition(0), 0, 1<<20, catalog.MaxFrameBytes, func(n int) []byte {
+				pieces, err := s.Records.ReadPieces(s.partition(0), 0, 1<<20, catalog.MaxFrameBytes, func(n int) []byte {
 					if once := change; once != nil {
 						change = nil
 						once(s)
@@ -388,8 +388,8 @@ func (w *world) comparePieces() {
 	offset := record.Offset(w.random.IntN(int(topic.Next) + 1))
 	for range 3 {
 		maxBytes := 1 << (8 + w.random.IntN(11))
-		pieces, err := w.ReadPieces(topic, offset, maxBytes, catalog.MaxFrameBytes, allocate)
-		if _, want := w.ReadFrom(topic, offset, maxBytes, allocate); want != nil || err != nil {
+		pieces, err := w.Records.ReadPieces(topic, offset, maxBytes, catalog.MaxFrameBytes, allocate)
+		if _, want := w.Records.ReadFrom(topic, offset, maxBytes, allocate); want != nil || err != nil {
 			require.Equal(w.t, want, err)
 			return
 		}
@@ -407,7 +407,7 @@ func (w *world) comparePieces() {
 				count++
 			}
 			for _, b := range batches {
-				want, err := w.ReadFrom(topic, offset, 0, allocate)
+				want, err := w.Records.ReadFrom(topic, offset, 0, allocate)
 				require.NoError(w.t, err)
 				require.Equal(w.t, want[0], b)
 				offset = b.Next()
@@ -453,7 +453,7 @@ func BenchmarkFrames(b *testing.B) {
 				b.SetBytes(frames * records * recordBytes)
 				for b.Loop() {
 					for t, at := s.partition(0), record.Offset(0); at < t.Next; t = s.partition(0) {
-						pieces, err := s.ReadPieces(t, at, 256<<10, limit, func(n int) []byte { return memory[:n] })
+						pieces, err := s.Records.ReadPieces(t, at, 256<<10, limit, func(n int) []byte { return memory[:n] })
 						require.NoError(b, err)
 						at = pieces[len(pieces)-1].Next()
 					}

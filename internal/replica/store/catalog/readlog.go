@@ -6,8 +6,8 @@ import (
 )
 
 // readLog returns batches of t from the log, decoded, beginning with the one that contains offset. It applies no visibility.
-func (c *Catalog) readLog(v *View, t *Topic, offset record.Offset, maxBytes int, buffer func(int) []byte) ([]record.Batch, error) {
-	got, err := c.readChain(t.chain(v), t, offset, maxBytes, buffer)
+func (rs *Records) readLog(v *View, t *Topic, offset record.Offset, maxBytes int, buffer func(int) []byte) ([]record.Batch, error) {
+	got, err := rs.readChain(t.chain(v), t, offset, maxBytes, buffer)
 	if err != nil {
 		return nil, err
 	}
@@ -27,10 +27,10 @@ type storedBatch struct {
 
 // readLogAsStored is like readLog, but leaves frames undecoded. After the first batch, the stored bytes fit in maxStored, and
 // the decoded ones in maxBytes.
-func (c *Catalog) readLogAsStored(v *View, t *Topic, offset record.Offset, maxStored, maxBytes int, buffer func(int) []byte) ([]storedBatch, error) {
+func (rs *Records) readLogAsStored(v *View, t *Topic, offset record.Offset, maxStored, maxBytes int, buffer func(int) []byte) ([]storedBatch, error) {
 	chain := t.chain(v)
 	chain.MaxStored = max(maxStored, 1)
-	got, err := c.readChain(chain, t, offset, maxBytes, buffer)
+	got, err := rs.readChain(chain, t, offset, maxBytes, buffer)
 	if err != nil {
 		return nil, err
 	}
@@ -43,14 +43,14 @@ func (c *Catalog) readLogAsStored(v *View, t *Topic, offset record.Offset, maxSt
 }
 
 // readChain is Log.ReadChain, but also finds the records of t from before topics were enabled.
-func (c *Catalog) readChain(chain commitlog.Chain, t *Topic, offset record.Offset, maxBytes int, buffer func(int) []byte) ([]commitlog.RecordBatch, error) {
+func (rs *Records) readChain(chain commitlog.Chain, t *Topic, offset record.Offset, maxBytes int, buffer func(int) []byte) ([]commitlog.RecordBatch, error) {
 	if record.Position(offset) >= t.split {
-		return c.log.ReadChain(chain, uint64(offset), maxBytes, buffer)
+		return rs.c.log.ReadChain(chain, uint64(offset), maxBytes, buffer)
 	}
 	if chain.MaxStored > 0 { // such records are never compressed
 		maxBytes = min(maxBytes, chain.MaxStored)
 	}
-	got, err := c.log.ReadInto(uint64(offset), maxBytes, buffer)
+	got, err := rs.c.log.ReadInto(uint64(offset), maxBytes, buffer)
 	for i := range got {
 		// From here on, positions are no offsets, and the batches may belong to other topics.
 		if got[i].Topic != 0 {

@@ -29,24 +29,24 @@ func (e *RevivedKeyError) Error() string {
 //
 // A reader of a whole topic calls it after each read. It looks up only the keys of such values, and most topics have none.
 // Its other errors are those of ReadKey with pack.NoWait.
-func (c *Catalog) CheckRevived(id uint64, b *record.Batch) error { return c.checkRevived(id, b, false) }
+func (ks *Keys) CheckRevived(id uint64, b *record.Batch) error { return ks.checkRevived(id, b, false) }
 
 // CheckRevivedBackward is CheckRevived for a reader that begins with the newest record, so it names the last such record of b.
-func (c *Catalog) CheckRevivedBackward(id uint64, b *record.Batch) error {
-	return c.checkRevived(id, b, true)
+func (ks *Keys) CheckRevivedBackward(id uint64, b *record.Batch) error {
+	return ks.checkRevived(id, b, true)
 }
 
-func (c *Catalog) checkRevived(id uint64, b *record.Batch, isBackward bool) error {
-	keys := c.KeysOf(id)
+func (ks *Keys) checkRevived(id uint64, b *record.Batch, isBackward bool) error {
+	keys := ks.c.KeysOf(id)
 	values := valuesIn(b, keys.Partition.Revived())
 	if len(values) == 0 {
 		return nil
 	}
-	own, err := c.FindID(id)
+	own, err := ks.c.FindID(id)
 	if err != nil || !own.HasPartitionedKeys() {
 		return err
 	}
-	first, err := c.Find(record.BaseTopic(own.Name))
+	first, err := ks.c.Find(record.BaseTopic(own.Name))
 	if err != nil {
 		return err
 	}
@@ -54,7 +54,7 @@ func (c *Catalog) checkRevived(id uint64, b *record.Batch, isBackward bool) erro
 		slices.Reverse(values)
 	}
 	var revived *RevivedKeyError
-	err = c.withScope(c.wholeKeysOf, first.ID, func(k *topicKeys) error {
+	err = ks.withScope(ks.wholeKeysOf, first.ID, func(k *topicKeys) error {
 		for _, v := range values {
 			rows, err := k.newestOfEach(v.key, -1)
 			if err != nil {

@@ -26,8 +26,8 @@ type Scanner struct {
 
 // Scan returns a scanner that begins with the batch at a position. Until the hold ends, it finds every record of the
 // hold's view. The hold may be nil.
-func (c *Catalog) Scan(hold *Hold, from record.Position, wants func(topic uint64) bool) *Scanner {
-	return &Scanner{c: c, hold: hold, wants: wants, position: from, after: from, log: logReader{log: c.log}}
+func (rs *Records) Scan(hold *Hold, from record.Position, wants func(topic uint64) bool) *Scanner {
+	return &Scanner{c: rs.c, hold: hold, wants: wants, position: from, after: from, log: logReader{log: rs.c.log}}
 }
 
 // Position returns where another scanner would continue.
@@ -77,7 +77,7 @@ func (s *Scanner) visibility(topic uint64) manifest.Visibility {
 	if s.hold != nil && s.hold.nulls != nil {
 		partition.Nulls = (*s.hold.nulls)[topic]
 	} else {
-		partition.Nulls = s.c.nullsOf(topic)
+		partition.Nulls = s.c.Keys.nullsOf(topic)
 	}
 	older := s.view.Manifest
 	if s.hold != nil && s.view == s.hold.View {

@@ -239,16 +239,16 @@ func storedGroupOf(b *entry.Batch, from int) (g storedGroup, isStored bool) {
 
 // Unpacked yields the log's batches at the positions [from, to) of which the rules retain anything, and ends with the first
 // error. A batch is valid until the next.
-func (c *Catalog) Unpacked(from, to record.Position, rules manifest.Rules) iter.Seq2[*pack.Batch, error] {
-	return c.unpacked(from, to, rules, false)
+func (rs *Records) Unpacked(from, to record.Position, rules manifest.Rules) iter.Seq2[*pack.Batch, error] {
+	return rs.unpacked(from, to, rules, false)
 }
 
 // UnpackedAsStored is like Unpacked, but a compressed batch has Compressed in place of its Records.
-func (c *Catalog) UnpackedAsStored(from, to record.Position, rules manifest.Rules) iter.Seq2[*pack.Batch, error] {
-	return c.unpacked(from, to, rules, true)
+func (rs *Records) UnpackedAsStored(from, to record.Position, rules manifest.Rules) iter.Seq2[*pack.Batch, error] {
+	return rs.unpacked(from, to, rules, true)
 }
 
-func (c *Catalog) unpacked(from, to record.Position, rules manifest.Rules, keepsFrames bool) iter.Seq2[*pack.Batch, error] {
+func (rs *Records) unpacked(from, to record.Position, rules manifest.Rules, keepsFrames bool) iter.Seq2[*pack.Batch, error] {
 	return func(yield func(*pack.Batch, error) bool) {
 		var memory []byte
 		buffer := growing(&memory)
@@ -258,7 +258,7 @@ func (c *Catalog) unpacked(from, to record.Position, rules manifest.Rules, keeps
 			ranges = rule.Retained(ranges[:0], &b.Batch)
 			return len(ranges) > 0
 		}
-		r := logReader{log: c.log, keepsFrames: keepsFrames}
+		r := logReader{log: rs.c.log, keepsFrames: keepsFrames}
 		for at := from; at < to; {
 			memory = memory[:0]
 			batches, next, err := r.read(at, to, wants, buffer)

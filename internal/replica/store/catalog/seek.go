@@ -25,23 +25,23 @@ type knownFloor struct {
 }
 
 // seek returns the first readable record of t from a position on that was appended at or after a time.
-func (c *Catalog) seek(t *Topic, position record.Position, since int64) (p point, _ error) {
-	err := c.withView(t, func(v *View) (err error) {
-		p, err = c.seekIn(v, t, max(position, t.Floor, v.Lowest), since)
+func (rs *Records) seek(t *Topic, position record.Position, since int64) (p point, _ error) {
+	err := rs.c.withView(t, func(v *View) (err error) {
+		p, err = rs.seekIn(v, t, max(position, t.Floor, v.Lowest), since)
 		return err
 	})
 	return p, err
 }
 
-func (c *Catalog) seekIn(v *View, t *Topic, position record.Position, since int64) (point, error) {
+func (rs *Records) seekIn(v *View, t *Topic, position record.Position, since int64) (point, error) {
 	if position < min(v.Packed, t.PositionAfter) && (position >= t.split || since != anyTime) {
 		runs := v.Runs.Between(position, t.PositionAfter)
 		if since == anyTime {
-			if k := c.Packs.FirstChunk(runs, t.ID, position); k != nil && k.Position >= position { // a listing then reads no pack
+			if k := rs.c.Packs.FirstChunk(runs, t.ID, position); k != nil && k.Position >= position { // a listing then reads no pack
 				return point{min(k.First, t.Next), min(k.BytesBefore, t.Bytes)}, nil
 			}
 		}
-		switch b, err := c.packsOf(t).Find(runs, t.ID, position, since); {
+		switch b, err := rs.packsOf(t).Find(runs, t.ID, position, since); {
 		case err != nil:
 			return point{}, err
 		case b != nil:
@@ -53,16 +53,16 @@ func (c *Catalog) seekIn(v *View, t *Topic, position record.Position, since int6
 	if position >= t.PositionAfter {
 		return point{t.Next, t.Bytes}, nil
 	}
-	p, err := c.seekLog(v, t, position, since)
-	if record.Position(c.log.Lowest()) > max(position, v.Packed) { // the log has skipped records that v still expects there
+	p, err := rs.seekLog(v, t, position, since)
+	if record.Position(rs.c.log.Lowest()) > max(position, v.Packed) { // the log has skipped records that v still expects there
 		return point{}, ErrRestoring
 	}
 	return p, err
 }
 
-func (c *Catalog) seekLog(v *View, t *Topic, position record.Position, since int64) (point, error) {
+func (rs *Records) seekLog(v *View, t *Topic, position record.Position, since int64) (point, error) {
 	if since != anyTime {
-		found, err := c.log.FindTime(since)
+		found, err := rs.c.log.FindTime(since)
 		position = max(position, record.Position(found))
 		if err != nil || position >= t.PositionAfter {
 			return point{t.Next, t.Bytes}, err
@@ -71,12 +71,12 @@ func (c *Catalog) seekLog(v *View, t *Topic, position record.Position, since int
 	if position < t.split { // estimate: assume that the records from before topics were enabled have equal sizes
 		return point{record.Offset(position), uint64(float64(t.splitBytes) * float64(position) / float64(t.split))}, nil
 	}
-	offset, bytes, err := c.log.SeekChain(t.chain(v), uint64(position))
+	offset, bytes, err := rs.c.log.SeekChain(t.chain(v), uint64(position))
 	p := point{record.Offset(offset), bytes}
 	if err != nil || since == anyTime || t.Origin.ID == 0 {
 		return p, err
 	}
-	p, err = c.skipOlderCopies(v, t, p, since)
+	p, err = rs.skipOlderCopies(v, t, p, since)
 	if errors.As(err, new(*commitlog.OutOfRangeError)) { // the records have just moved into a pack
 		return point{}, ErrRestoring
 	}
@@ -89,15 +89,15 @@ const skipBytes = 256 << 10
 // skipOlderCopies moves p, which lies in the log, to the first record of t that was appended at or after since. Copied and
 // restored records keep their old times. So a record of 9:00 may follow another topic's record of 12:00, and the log's own
 // search for 10:00 then stops before it. Packs have the times of each topic, so this reads only the last few minutes of the log.
-func (c *Catalog) skipOlderCopies(v *View, t *Topic, p point, since int64) (point, error) {
+func (rs *Records) skipOlderCopies(v *View, t *Topic, p point, since int64) (point, error) {
 	if p.offset >= t.Next {
 		return p, nil
 	}
-	if first, err := c.log.FindInChain(t.chain(v), uint64(p.offset)); err != nil || first.Timestamp >= since {
+	if first, err := rs.c.log.FindInChain(t.chain(v), uint64(p.offset)); err != nil || first.Timestamp >= since {
 		return p, err
 	}
 	for p.offset < t.Next {
-		batches, err := c.log.ReadChain(t.chain(v), uint64(p.offset), skipBytes, nil)
+		batches, err := rs.c.log.ReadChain(t.chain(v), uint64(p.offset), skipBytes, nil)
 		if err != nil {
 			return point{}, err
 		}
@@ -113,29 +113,29 @@ func (c *Catalog) skipOlderCopies(v *View, t *Topic, p point, since int64) (poin
 }
 
 // floorOf returns the lowest readable offset of t, which may lie in a hole.
-func (c *Catalog) floorOf(t *Topic) (point, error) {
-	p, err := c.firstOf(t)
-	if err == nil && t.HasRecords() && t.Floor < c.View().Packed {
-		keys := c.KeysOf(t.ID)
+func (rs *Records) floorOf(t *Topic) (point, error) {
+	p, err := rs.firstOf(t)
+	if err == nil && t.HasRecords() && t.Floor < rs.c.View().Packed {
+		keys := rs.c.KeysOf(t.ID)
 		p.offset = keys.LowestAt(t.Floor, p.offset)
 	}
 	return p, err
 }
 
 // firstOf returns the first record of t.
-func (c *Catalog) firstOf(t *Topic) (point, error) {
+func (rs *Records) firstOf(t *Topic) (point, error) {
 	if t.seesPins && t.HasPins() {
 		return point{offset: t.Pins.From}, nil
 	}
-	v := c.View()
+	v := rs.c.View()
 	isFloorPacked := t.HasRecords() && v.Lowest <= t.Floor && t.Floor < v.Packed
 	if t.known == nil || !isFloorPacked {
-		return c.seek(t, 0, anyTime)
+		return rs.seek(t, 0, anyTime)
 	}
 	if known := t.known.Load(); known != nil && known.floor == t.Floor {
 		return known.point, nil
 	}
-	p, err := c.seek(t, 0, anyTime)
+	p, err := rs.seek(t, 0, anyTime)
 	if err == nil {
 		t.known.Store(&knownFloor{t.Floor, p})
 	}
@@ -143,31 +143,31 @@ func (c *Catalog) firstOf(t *Topic) (point, error) {
 }
 
 // Lowest returns the lowest readable offset of t, or t.Next if it has no records.
-func (c *Catalog) Lowest(t Topic) (record.Offset, error) {
-	p, err := c.floorOf(&t)
+func (rs *Records) Lowest(t Topic) (record.Offset, error) {
+	p, err := rs.floorOf(&t)
 	return p.offset, err
 }
 
 // OffsetAt returns the lowest readable offset of t that was appended at or after unixNano, or t.Next.
-func (c *Catalog) OffsetAt(t Topic, unixNano int64) (record.Offset, error) {
-	p, err := c.seek(&t, 0, unixNano)
+func (rs *Records) OffsetAt(t Topic, unixNano int64) (record.Offset, error) {
+	p, err := rs.seek(&t, 0, unixNano)
 	return p.offset, err
 }
 
 // OffsetFrom returns the lowest readable offset of t whose record is at or after position, or t.Next.
-func (c *Catalog) OffsetFrom(t Topic, position record.Position) (record.Offset, error) {
-	p, err := c.seek(&t, position, anyTime)
+func (rs *Records) OffsetFrom(t Topic, position record.Position) (record.Offset, error) {
+	p, err := rs.seek(&t, position, anyTime)
 	return p.offset, err
 }
 
 // PackedOffset returns the offset of the record at a position, if the packs have it in the named topic. It does not wait for the bucket.
-func (c *Catalog) PackedOffset(topic string, position record.Position) (offset record.Offset, ok bool) {
-	t, err := c.Find(topic)
+func (rs *Records) PackedOffset(topic string, position record.Position) (offset record.Offset, ok bool) {
+	t, err := rs.c.Find(topic)
 	if err != nil {
 		return 0, false
 	}
-	err = c.withView(&t, func(v *View) error {
-		b, err := c.Packs.With(pack.NoWait).Find(v.Runs.Between(position, position+1), t.ID, position, anyTime)
+	err = rs.c.withView(&t, func(v *View) error {
+		b, err := rs.c.Packs.With(pack.NoWait).Find(v.Runs.Between(position, position+1), t.ID, position, anyTime)
 		ok = b != nil && b.Position <= position
 		if ok {
 			offset = b.First + record.Offset(position-b.Position)

@@ -9,16 +9,16 @@ import (
 )
 
 // BytesFrom returns the size of t's readable records from a position on, before compression. It counts whole batches.
-func (c *Catalog) BytesFrom(t Topic, position record.Position) (_ uint64, err error) {
+func (sp *Space) BytesFrom(t Topic, position record.Position) (_ uint64, err error) {
 	position = max(position, t.Floor)
-	if t.AllowsHoles() && position < c.View().Packed && c.Visibility(&t).IsSparse() {
-		return c.compactedBytesFrom(&t, position)
+	if t.AllowsHoles() && position < sp.c.View().Packed && sp.c.Visibility(&t).IsSparse() {
+		return sp.compactedBytesFrom(&t, position)
 	}
 	var p point
 	if position <= t.Floor {
-		p, err = c.floorOf(&t)
+		p, err = sp.c.Records.floorOf(&t)
 	} else {
-		p, err = c.seek(&t, position, anyTime)
+		p, err = sp.c.Records.seek(&t, position, anyTime)
 	}
 	if err != nil {
 		return 0, err
@@ -27,13 +27,13 @@ func (c *Catalog) BytesFrom(t Topic, position record.Position) (_ uint64, err er
 }
 
 // compactedBytesFrom adds up chunks, since the running count of bytes includes what compaction has removed.
-func (c *Catalog) compactedBytesFrom(t *Topic, position record.Position) (bytes uint64, _ error) {
-	err := c.withView(t, func(v *View) error {
-		unpacked, err := c.seekIn(v, t, max(position, v.LogFloor()), anyTime)
+func (sp *Space) compactedBytesFrom(t *Topic, position record.Position) (bytes uint64, _ error) {
+	err := sp.c.withView(t, func(v *View) error {
+		unpacked, err := sp.c.Records.seekIn(v, t, max(position, v.LogFloor()), anyTime)
 		if err != nil {
 			return err
 		}
-		packed, err := c.packsOf(t).RecordBytes(v.Runs, t.ID, position, t.PositionAfter)
+		packed, err := sp.c.Records.packsOf(t).RecordBytes(v.Runs, t.ID, position, t.PositionAfter)
 		if err == nil {
 			bytes = packed + t.Bytes - unpacked.bytes
 		}
@@ -44,14 +44,14 @@ func (c *Catalog) compactedBytesFrom(t *Topic, position record.Position) (bytes 
 
 // FloorWithin returns the lowest floor that leaves at most that many bytes of t, as BytesFrom counts them. With an error
 // the floor may be too low, but never too high. It needs no bucket: an evicted chunk stays until all of it may go.
-func (c *Catalog) FloorWithin(t Topic, bytes uint64) (_ record.Position, failed error) {
+func (sp *Space) FloorWithin(t Topic, bytes uint64) (_ record.Position, failed error) {
 	t = t.with(pack.NoRequest)
 	var cut *pack.Chunk // the evicted chunk around the lowest position so far that leaves few enough bytes
 	bytesFrom := func(position record.Position) (uint64, error) {
-		n, err := c.BytesFrom(t, position)
+		n, err := sp.BytesFrom(t, position)
 		k := evictedChunk(err)
 		if k != nil {
-			n, err = c.BytesFrom(t, k.End)
+			n, err = sp.BytesFrom(t, k.End)
 		}
 		if n <= bytes {
 			cut = k

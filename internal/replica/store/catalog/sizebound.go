@@ -7,8 +7,8 @@ import (
 
 // MostBytesFrom is BytesFrom, but needs no bucket. If the position lies in an evicted chunk, the result is an upper bound:
 // all that was appended to t from the beginning of that chunk on.
-func (c *Catalog) MostBytesFrom(t Topic, position record.Position) (uint64, error) {
-	bytes, err := c.BytesFrom(t.with(pack.NoRequest), position)
+func (sp *Space) MostBytesFrom(t Topic, position record.Position) (uint64, error) {
+	bytes, err := sp.BytesFrom(t.with(pack.NoRequest), position)
 	if k := evictedChunk(err); k != nil {
 		return t.Bytes - min(k.BytesBefore, t.Bytes), nil
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/logd-io/logd/internal/replica/store/pack"
@@ -12,6 +13,12 @@ import (
 
 // candidates is how many of the largest topics Holder compares. Refused produces call it.
 const candidates = 16
+
+// Space tells how many bytes the topics take, for retention, quotas and a full disk.
+type Space struct {
+	c        *Catalog
+	measured atomic.Pointer[space]
+}
 
 // space is a measurement of the topics' stored bytes. It is immutable.
 type space struct {
@@ -24,7 +31,7 @@ type space struct {
 	// While the packs have this usage, topics only grow. So the next measurement visits only those that have changed.
 	packed   *pack.Usage
 	bookmark Bookmark
-	grown    map[uint64]uint64 // the current stored bytes of the topics that have; only MeasureSpace uses and changes it
+	grown    map[uint64]uint64 // the current stored bytes of the topics that have; only Measure uses and changes it
 }
 
 type topicSpace struct {
@@ -42,25 +49,25 @@ func (s *space) storedOf(t *Topic) uint64 {
 	return then.stored + t.Bytes - min(then.written, t.Bytes)
 }
 
-// MeasureSpace adds each topic's records in the log to its bytes in the packs of v, for Extent, Holder and Backlog. It reports
+// Measure adds each topic's records in the log to its bytes in the packs of v, for Extent, Holder and Backlog. It reports
 // false if it should be called again. Records that were packed after v count with their size in the log. One goroutine at a
 // time may call it.
-func (c *Catalog) MeasureSpace(v *View, packed *pack.Usage) bool {
-	if last := c.space.Load(); last.packed == packed {
-		return c.measureGrowth(*last)
+func (sp *Space) Measure(v *View, packed *pack.Usage) bool {
+	if last := sp.measured.Load(); last.packed == packed {
+		return sp.measureGrowth(*last)
 	}
-	s := &space{topics: make(map[uint64]topicSpace, len(c.space.Load().topics)), packed: packed, bookmark: c.bookmark(), grown: make(map[uint64]uint64)}
-	names := slices.Collect(c.namesFrom(""))
-	c.SortByID(names) // once a flush has passed v, each topic needs a lookup in an index
+	s := &space{topics: make(map[uint64]topicSpace, len(sp.measured.Load().topics)), packed: packed, bookmark: sp.c.bookmark(), grown: make(map[uint64]uint64)}
+	names := slices.Collect(sp.c.namesFrom(""))
+	sp.c.SortByID(names) // once a flush has passed v, each topic needs a lookup in an index
 	for _, name := range names {
-		t, err := c.Find(name)
+		t, err := sp.c.Find(name)
 		if errors.Is(err, ErrNotFound) {
 			continue
 		} else if err != nil {
 			return false
 		}
 		var unpacked uint64
-		if p, err := c.seek(new(t.with(pack.NoRequest)), v.Packed, anyTime); err == nil { // a corrupt index has an alarm of its own
+		if p, err := sp.c.Records.seek(new(t.with(pack.NoRequest)), v.Packed, anyTime); err == nil { // a corrupt index has an alarm of its own
 			unpacked = t.Bytes - p.bytes
 		}
 		stored := uint64(packed.Topics[t.ID]) + unpacked
@@ -72,17 +79,17 @@ func (c *Catalog) MeasureSpace(v *View, packed *pack.Usage) bool {
 		s.unpacked += unpacked
 		s.rank(t.ID)
 	}
-	c.showSpace(s)
+	sp.show(s)
 	return true
 }
 
 // measureGrowth adds the records that were appended since s.
-func (c *Catalog) measureGrowth(s space) (isComplete bool) {
-	names, next, _ := c.ChangedSince(s.bookmark, EveryTopic)
+func (sp *Space) measureGrowth(s space) (isComplete bool) {
+	names, next, _ := sp.c.ChangedSince(s.bookmark, EveryTopic)
 	s.largest = slices.Clone(s.largest)
-	defer c.showSpace(&s) // also after a failure, since grown has changed
+	defer sp.show(&s) // also after a failure, since grown has changed
 	for _, name := range names {
-		t, err := c.Find(name)
+		t, err := sp.c.Find(name)
 		if errors.Is(err, ErrRestoring) {
 			return false
 		}
@@ -106,23 +113,23 @@ func (s *space) rank(id uint64) {
 	s.largest = slices.Insert(s.largest, i, id)[:min(len(s.largest)+1, candidates)]
 }
 
-func (c *Catalog) showSpace(s *space) {
+func (sp *Space) show(s *space) {
 	s.unpackedSince = time.Now()
-	if oldest, err := c.log.BatchAt(c.log.Lowest()); err == nil {
+	if oldest, err := sp.c.log.BatchAt(sp.c.log.Lowest()); err == nil {
 		s.unpackedSince = time.Unix(0, oldest.Timestamp)
 	}
-	c.space.Store(s)
+	sp.measured.Store(s)
 }
 
 // Backlog returns the size of the retained records that only the log has, and when the oldest unpacked record was appended.
-func (c *Catalog) Backlog() (bytes uint64, since time.Time) {
-	s := c.space.Load()
+func (sp *Space) Backlog() (bytes uint64, since time.Time) {
+	s := sp.measured.Load()
 	return s.unpacked, s.unpackedSince
 }
 
 // stored returns the stored bytes of t, whose readable records have that size.
-func (c *Catalog) stored(t *Topic, bytes uint64) uint64 {
-	s := c.space.Load()
+func (sp *Space) stored(t *Topic, bytes uint64) uint64 {
+	s := sp.measured.Load()
 	if s.topics[t.ID].floor != t.Floor && !t.HasPins() { // the measurement includes deleted records
 		return min(s.storedOf(t), bytes)
 	}
@@ -130,13 +137,13 @@ func (c *Catalog) stored(t *Topic, bytes uint64) uint64 {
 }
 
 // Holder returns the topic with most stored bytes. There is none while no topic has records.
-func (c *Catalog) Holder() (largest Topic, ok bool) {
-	c.lockReadable(c.mu.RLocker())
-	defer c.mu.RUnlock()
-	s := c.space.Load()
+func (sp *Space) Holder() (largest Topic, ok bool) {
+	sp.c.lockReadable(sp.c.mu.RLocker())
+	defer sp.c.mu.RUnlock()
+	s := sp.measured.Load()
 	most := uint64(0)
 	compare := func(id uint64) {
-		t, err := c.findID(id)
+		t, err := sp.c.findID(id)
 		hasData := err == nil && (t.HasRecords() || t.HasPins()) // the measurement may still count deleted records
 		if hasData && s.storedOf(&t) > most {
 			largest, most = t, s.storedOf(&t)
@@ -145,8 +152,8 @@ func (c *Catalog) Holder() (largest Topic, ok bool) {
 	for _, id := range s.largest {
 		compare(id)
 	}
-	if len(c.byID) <= candidates { // these include topics that are newer than the measurement
-		for id := range c.byID {
+	if len(sp.c.byID) <= candidates { // these include topics that are newer than the measurement
+		for id := range sp.c.byID {
 			compare(id)
 		}
 	}

@@ -21,7 +21,7 @@ func (s *store) stageDeletion(isPacked bool) (publish func()) {
 	if isPacked {
 		s.flush()
 	}
-	floor, _, err := s.Locate(s.partition(0), 1)
+	floor, _, err := s.Records.Locate(s.partition(0), 1)
 	require.NoError(s.t, err)
 	batch := entry.Batch{Count: 1, Timestamp: 1, Parts: []record.Part{partOf(0, [][]byte{value("a", 10)})}}
 	entries := [][]byte{
@@ -44,7 +44,7 @@ func (s *store) stageDeletion(isPacked bool) (publish func()) {
 }
 
 func (s *store) historyOfA(id uint64) (offsets []record.Offset, _ error) {
-	page, err := s.ReadKey(id, catalog.KeyQuery{Key: []byte("a"), MaxRecords: 10, MaxBytes: 1 << 20, Patience: pack.NoWait})
+	page, err := s.Keys.ReadKey(id, catalog.KeyQuery{Key: []byte("a"), MaxRecords: 10, MaxBytes: 1 << 20, Patience: pack.NoWait})
 	for _, batch := range page.Records {
 		offsets = append(offsets, batch.First)
 	}
@@ -92,7 +92,7 @@ func TestLookupsWaitWhileThePacksAreAheadOfTheLog(t *testing.T) {
 					func() error { _, err := s.FindForClient(orders); return err },
 					func() error { _, err := s.Rows(orders); return err },
 					func() error { _, err := s.List(); return err },
-					func() error { _, err := s.Consumer(record.Consumer{Topic: orders, Name: "reader"}); return err },
+					func() error { _, err := s.Consumers.Find(record.Consumer{Topic: orders, Name: "reader"}); return err },
 					func() error { _, err := s.historyOfA(written.ID); return err },
 				}
 				if test.want == nil { // otherwise it waits for the node's recovery

@@ -106,7 +106,7 @@ func (s *store) trim(partition int, before record.Offset) {
 	floor := t.PositionAfter
 	if before < t.Next {
 		var err error
-		floor, _, err = s.Locate(t, before)
+		floor, _, err = s.Records.Locate(t, before)
 		require.NoError(s.t, err)
 	}
 	s.do(entry.ChangeTopic(entry.TopicChange{Op: entry.Trim, Name: t.Name, First: before, Floor: floor}))
@@ -147,7 +147,7 @@ func (s *store) swap(swap manifest.Swap, err error) {
 func (s *store) flush() {
 	for from := s.View().Packed; from < s.m.Next; from = s.View().Packed {
 		task := s.task()
-		s.swap(s.Packs.Flush(task, s.UnpackedAsStored(max(from, s.View().Lowest), s.m.Next, task.Rules), from, s.m.Next, pack.FlushBytes))
+		s.swap(s.Packs.Flush(task, s.Records.UnpackedAsStored(max(from, s.View().Lowest), s.m.Next, task.Rules), from, s.m.Next, pack.FlushBytes))
 	}
 }
 
@@ -167,7 +167,7 @@ func (s *store) purge() {
 func (s *store) compact(partition int, expire bool) {
 	s.flush()
 	t := s.partition(partition)
-	lowest, err := s.Lowest(t)
+	lowest, err := s.Records.Lowest(t)
 	require.NoError(s.t, err)
 	pass := manifest.Compacted{Compaction: t.Keys.Compaction, Topic: t.ID, Mode: record.KeysNewest, CoversPins: true}
 	pass.Through, pass.Floor, pass.Lowest = t.Next, t.Floor, lowest
@@ -216,7 +216,7 @@ func whole(backward bool) catalog.Query {
 }
 
 func (s *store) reader(q catalog.Query) *catalog.Reader {
-	r, err := s.NewReader(q)
+	r, err := s.Records.NewReader(q)
 	require.NoError(s.t, err)
 	return r
 }

@@ -10,7 +10,7 @@ import (
 // StoredShares returns, for each given partition, the stored bytes of its records in the log divided by their size before
 // compression. floors has a position for each id, below which its records do not count. A partition without such records
 // has the share 1. StoredShares reads the offset index from the lowest floor on.
-func (c *Catalog) StoredShares(floors map[uint64]record.Position) (map[uint64]float64, error) {
+func (sp *Space) StoredShares(floors map[uint64]record.Position) (map[uint64]float64, error) {
 	type sums struct{ stored, decoded uint64 }
 	byID := make(map[uint64]sums, len(floors))
 	at := record.Position(math.MaxUint64)
@@ -18,9 +18,9 @@ func (c *Catalog) StoredShares(floors map[uint64]record.Position) (map[uint64]fl
 		at = min(at, floor)
 	}
 	var found []commitlog.Applied
-	for end := c.NextPosition(); at < end; {
+	for end := sp.c.NextPosition(); at < end; {
 		var err error
-		found, err = c.log.Batches(found[:0], uint64(at), 4*scanStep)
+		found, err = sp.c.log.Batches(found[:0], uint64(at), 4*scanStep)
 		if isOutOfRange(err) {
 			return nil, ErrRestoring // those records were packed meanwhile
 		} else if err != nil {

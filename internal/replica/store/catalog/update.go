@@ -70,23 +70,23 @@ func (c *Catalog) Load(m *machine.Machine) {
 	defer c.mu.Unlock()
 	c.loads.Add(1)
 	c.wakeAll()
-	c.clearConsumers()
+	c.Consumers.clear()
 	clear(c.slots)
 	c.laterSlots = 0
 	clear(c.byID)
-	clear(c.withKeysByID)
+	clear(c.Keys.topicIDs)
 	clear(c.withOpenByID)
 	clear(c.largestParts)
-	clear(c.tails.byTopic)
-	wait.Wake(c.tails.work)
+	clear(c.Keys.tails.byTopic)
+	wait.Wake(c.Keys.tails.work)
 	c.names.Clear(false)
 	c.floors = machine.NewFloorIndex()
 	c.stage(m, Update{All: true})
-	c.noteErasures(slices.Collect(maps.Keys(c.withKeysByID)), m.Manifest().Urgent) // the state does not say which topics had one
+	c.Keys.noteErasures(slices.Collect(maps.Keys(c.Keys.topicIDs)), m.Manifest().Urgent) // the state does not say which topics had one
 	for state := range m.Consumers() {
-		c.show(state.Consumer, state)
+		c.Consumers.show(state.Consumer, state)
 	}
-	c.groups.load(m)
+	c.Consumers.groups.load(m)
 	c.showChanges()
 	c.wake()
 	c.written = nil // it had every topic
@@ -121,7 +121,7 @@ func (c *Catalog) Stage(m *machine.Machine, u Update) {
 	c.isApplying = true
 	hasSwap := c.View().Last != m.Manifest().Last
 	c.stage(m, u)
-	c.noteErasures(u.erased, m.Manifest().Urgent)
+	c.Keys.noteErasures(u.erased, m.Manifest().Urgent)
 	// Until Wake, readers get a written topic with its old floor. They would take what the new packs leave out for a hole.
 	c.isOutrun = hasSwap && slices.ContainsFunc(c.written, write.deletesRecords)
 }
@@ -200,7 +200,7 @@ func (c *Catalog) put(t machine.Topic) {
 		c.laterSlots += min(partitionOf(t.Name), 1)
 		c.names.ReplaceOrInsert(t.Name)
 		c.bareCalls.noteNewRow(t.Name)
-		c.watches.noteRow(t.Name)
+		c.Consumers.watches.noteRow(t.Name)
 	}
 	// The end of a transaction counts as growth: it shows records, or lets readers pass them.
 	if t.SeenPosition() != s.staged.SeenPosition() || t.Next != s.staged.Next {
@@ -210,14 +210,14 @@ func (c *Catalog) put(t machine.Topic) {
 	c.floors.Move(s.staged.FloorKey(), t.FloorKey())
 	added := t.Next - s.staged.Next
 	if t.HasKeys() && !s.staged.HasKeys() {
-		c.withKeysByID[t.ID] = struct{}{}
+		c.Keys.topicIDs[t.ID] = struct{}{}
 		added = t.Next
 	}
 	if t.Keys.Nulls.Since != s.staged.Keys.Nulls.Since { // the index in memory lists the new tombstones as values
-		delete(c.tails.byTopic, t.ID)
+		delete(c.Keys.tails.byTopic, t.ID)
 		added = t.Next
 	}
-	c.tails.note(&t, added, c.View())
+	c.Keys.tails.note(&t, added, c.View())
 	c.noteOpen(&t)
 	c.noteLargePart(&t)
 	if s.staged.ID != 0 && !retainsAlike(&s.staged, &t) {
@@ -247,12 +247,12 @@ func (c *Catalog) remove(s *slot) {
 	delete(c.withOpenByID, t.ID)
 	delete(c.largestParts, t.Name) // partition 0 has the bare name, and all partitions go together
 	if t.HasKeys() {
-		delete(c.withKeysByID, t.ID)
-		wait.Wake(c.tails.work)
+		delete(c.Keys.topicIDs, t.ID)
+		wait.Wake(c.Keys.tails.work)
 	}
 	c.names.Delete(t.Name)
 	c.floors.Move(t.FloorKey(), machine.FloorKey{})
-	c.dropConsumers(t.Name)
+	c.Consumers.dropConsumers(t.Name)
 	c.readerWaits.wake(t.Name)
 	s.grew.Fire()
 }
@@ -276,7 +276,7 @@ func (c *Catalog) wake() {
 		s := c.written[i].slot
 		s.write = 0
 		c.journal.note(s) // a loop that has read the row of Stage may have seen the topic without these records
-		c.watches.noteRow(s.staged.Name)
+		c.Consumers.watches.noteRow(s.staged.Name)
 		c.readerWaits.wake(s.staged.Name)
 		s.grew.Fire()
 	}

@@ -34,12 +34,12 @@ func (n *node) requireStateOfMachine() {
 	var counted int32
 	for _, t := range list {
 		topics = append(topics, t.Topic)
-		_, queues := n.CountConsumers(t.Name)
+		_, queues := n.Consumers.Count(t.Name)
 		counted += queues
 	}
 	require.ElementsMatch(n.t, slices.Collect(n.m.Topics()), topics)
 	queues := slices.Collect(n.m.Consumers())
-	require.ElementsMatch(n.t, queues, n.Consumers())
+	require.ElementsMatch(n.t, queues, n.Consumers.List())
 	require.Len(n.t, queues, int(counted))
 }
 

@@ -40,9 +40,9 @@ func (c *Catalog) showView(m *machine.Machine) {
 	v := c.View()
 	lowest := max(m.Lowest, c.lateStart)
 	if v.Lowest != lowest || v.Head != m.Manifest().Head || v.Aborted != m.Manifest().Aborted {
-		c.keepErasures(m.Manifest().Purged)
+		c.Holds.keepErasures(m.Manifest().Purged)
 		c.view.Store(&View{m.Manifest(), lowest})
-		wait.Wake(c.tails.work)
+		wait.Wake(c.Keys.tails.work)
 	}
 }
 

@@ -9,21 +9,21 @@ import (
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
-// ConsumerRows is Consumer for each row of a topic with a bare name, by partition.
-func (c *Catalog) ConsumerRows(ctx context.Context, name record.Consumer) ([]ConsumerView, error) {
-	rows, err := c.Rows(name.Topic)
+// Rows is Consumer for each row of a topic with a bare name, by partition.
+func (cs *Consumers) Rows(ctx context.Context, name record.Consumer) ([]ConsumerView, error) {
+	rows, err := cs.c.Rows(name.Topic)
 	if err != nil {
 		return nil, err
 	}
 	// A new row appears a moment before the consumers that its entry gives it.
-	if err := c.lockShown(ctx, c.Version()+1); err != nil {
+	if err := cs.c.lockShown(ctx, cs.c.Version()+1); err != nil {
 		return nil, err
 	}
-	c.mu.Unlock()
+	cs.c.mu.Unlock()
 	views := make([]ConsumerView, len(rows))
 	for i := range rows {
 		name.Topic = rows[i].Name
-		views[i], err = c.Consumer(name)
+		views[i], err = cs.Find(name)
 		if err != nil {
 			return nil, err
 		}
@@ -41,23 +41,23 @@ type PartitionNews struct {
 
 // WatchPartitions returns what has happened since a Version to a consumer with a bare topic. For 0, every partition has changed.
 // So a call that serves all partitions needs one channel, and no lookup for an idle partition.
-func (c *Catalog) WatchPartitions(name record.Consumer, since uint64) PartitionNews {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	w := c.watches.byTopic[name.Topic][name]
+func (cs *Consumers) WatchPartitions(name record.Consumer, since uint64) PartitionNews {
+	cs.c.mu.Lock()
+	defer cs.c.mu.Unlock()
+	w := cs.watches.byTopic[name.Topic][name]
 	isKept := w != nil
 	if w == nil {
-		c.watches.version++
-		w = &partitionWatch{versions: slices.Repeat([]uint64{c.watches.version}, c.partitions(name.Topic))}
+		cs.watches.version++
+		w = &partitionWatch{versions: slices.Repeat([]uint64{cs.watches.version}, cs.c.partitions(name.Topic))}
 		// Only its consumer's deletion removes a watch.
-		isKept = c.consumers.Has(namedConsumer{name: name})
+		isKept = cs.all.Has(namedConsumer{name: name})
 		if isKept {
-			c.watches.add(name, w)
+			cs.watches.add(name, w)
 		}
 	}
-	news := PartitionNews{Count: len(w.versions), Version: c.watches.version, Next: w.changed.Next()}
+	news := PartitionNews{Count: len(w.versions), Version: cs.watches.version, Next: w.changed.Next()}
 	if !isKept {
-		news.Next = c.changed.Next()
+		news.Next = cs.c.changed.Next()
 	}
 	for partition, version := range w.versions {
 		if version > since {
@@ -67,12 +67,12 @@ func (c *Catalog) WatchPartitions(name record.Consumer, since uint64) PartitionN
 	return news
 }
 
-// NoteConsumer makes WatchPartitions report a consumer's partition, for a change that only the leader knows.
-func (c *Catalog) NoteConsumer(name record.Consumer) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if s, exists := c.consumers.Get(namedConsumer{name: name}); exists {
-		c.watches.noteConsumer(name, s.state)
+// Note makes WatchPartitions report a consumer's partition, for a change that only the leader knows.
+func (cs *Consumers) Note(name record.Consumer) {
+	cs.c.mu.Lock()
+	defer cs.c.mu.Unlock()
+	if s, exists := cs.all.Get(namedConsumer{name: name}); exists {
+		cs.watches.noteConsumer(name, s.state)
 	}
 }
 

@@ -37,24 +37,24 @@ type wholeKeys struct {
 }
 
 // wholeKeysOf is the keyScope of the topic whose partition 0 has that id.
-func (c *Catalog) wholeKeysOf(id uint64) (topicKeys, error) {
-	c.lockReadable(c.mu.RLocker())
-	defer c.mu.RUnlock()
-	first, err := c.findID(id)
+func (ks *Keys) wholeKeysOf(id uint64) (topicKeys, error) {
+	ks.c.lockReadable(ks.c.mu.RLocker())
+	defer ks.c.mu.RUnlock()
+	first, err := ks.c.findID(id)
 	if err != nil {
 		return topicKeys{}, err
 	}
-	k, err := c.keysAt(&first)
+	k, err := ks.keysAt(&first)
 	if err != nil {
 		return k, err
 	}
-	w := &wholeKeys{indexByID: make(map[uint64]int), doubtEnd: machine.OverlapOf(c.stagedPartitions(id)).DoubtEnd}
+	w := &wholeKeys{indexByID: make(map[uint64]int), doubtEnd: machine.OverlapOf(ks.c.stagedPartitions(id)).DoubtEnd}
 	for number := range first.Config.PartitionCount() {
-		t, err := c.topicAt(record.RowName(first.Name, number), first.Position)
+		t, err := ks.c.topicAt(record.RowName(first.Name, number), first.Position)
 		if isUnpublished := err != nil; isUnpublished {
 			continue
 		}
-		partition, err := c.keysAt(&t)
+		partition, err := ks.keysAt(&t)
 		if err != nil {
 			return k, err
 		}
@@ -162,18 +162,18 @@ func (w *wholeKeys) describe(page *KeyPage, rows []pack.KeyRow, owners []int) {
 }
 
 // ReadNewestOfAll is ReadNewest for the whole topic whose partition 0 has that id. It can also return a *DoubtfulKeyError.
-func (c *Catalog) ReadNewestOfAll(id uint64, keys [][]byte, maxBytes int) (KeyPage, error) {
-	return c.readNewest(c.wholeKeysOf, id, keys, maxBytes)
+func (ks *Keys) ReadNewestOfAll(id uint64, keys [][]byte, maxBytes int) (KeyPage, error) {
+	return ks.readNewest(ks.wholeKeysOf, id, keys, maxBytes)
 }
 
 // PartitionsWithKey returns the partitions besides own in which a key exists, or may once a transaction has ended.
 // Its errors are those of ReadKey.
-func (c *Catalog) PartitionsWithKey(base string, key []byte, own int) (numbers []int, _ error) {
-	first, err := c.Find(base)
+func (ks *Keys) PartitionsWithKey(base string, key []byte, own int) (numbers []int, _ error) {
+	first, err := ks.c.Find(base)
 	if err != nil {
 		return nil, err
 	}
-	err = c.withScope(c.wholeKeysOf, first.ID, func(k *topicKeys) error {
+	err = ks.withScope(ks.wholeKeysOf, first.ID, func(k *topicKeys) error {
 		k.includeOpen()
 		rows, err := k.newestOfEach(key, own)
 		numbers = nil
@@ -190,20 +190,20 @@ func (c *Catalog) PartitionsWithKey(base string, key []byte, own int) (numbers [
 // DoubtfulBefore returns the offset below which a record of t may not be the newest of its key in the whole topic. A copy needs
 // it, since it cannot see what the floors have deleted. From format 5 on, that includes a topic without keys, since its copy may
 // get some.
-func (c *Catalog) DoubtfulBefore(t Topic) (record.Offset, error) {
-	if !t.HasKeys() && c.Format() < entry.Format5 {
+func (ks *Keys) DoubtfulBefore(t Topic) (record.Offset, error) {
+	if !t.HasKeys() && ks.c.Format() < entry.Format5 {
 		return 0, nil
 	}
-	c.mu.RLock()
-	end := machine.OverlapOf(c.stagedPartitions(t.ID)).DoubtEnd
-	c.mu.RUnlock()
+	ks.c.mu.RLock()
+	end := machine.OverlapOf(ks.c.stagedPartitions(t.ID)).DoubtEnd
+	ks.c.mu.RUnlock()
 	if end <= t.Floor || !t.HasRecords() {
 		return t.Keys.Partition.DoubtfulBefore, nil
 	}
 	if !t.HasKeys() { // few such topics ever get keys, so no backup or mirror waits for the bucket or a lost pack
-		return max(c.offsetAtMost(t, end), t.Keys.Partition.DoubtfulBefore), nil
+		return max(ks.c.Records.offsetAtMost(t, end), t.Keys.Partition.DoubtfulBefore), nil
 	}
-	offset, err := c.OffsetFrom(t, end)
+	offset, err := ks.c.Records.OffsetFrom(t, end)
 	return max(offset, t.Keys.Partition.DoubtfulBefore), err
 }
 
@@ -225,10 +225,10 @@ func (c *Catalog) Siblings(id uint64) (s pack.Siblings) {
 }
 
 // CompactionSum returns a number that rises when compaction advances in any partition of the topic that has one with that id.
-func (c *Catalog) CompactionSum(id uint64) (sum uint64) {
-	c.mu.RLock()
-	defer c.mu.RUnlock()
-	for t := range c.stagedPartitions(id) {
+func (ks *Keys) CompactionSum(id uint64) (sum uint64) {
+	ks.c.mu.RLock()
+	defer ks.c.mu.RUnlock()
+	for t := range ks.c.stagedPartitions(id) {
 		sum += uint64(t.Keys.Clean + t.Keys.Through)
 	}
 	return sum

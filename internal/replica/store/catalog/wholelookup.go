@@ -6,12 +6,12 @@ import (
 )
 
 // refreshWhole is Refresh for all partitions of the topic with a bare name. It can also return a *DoubtfulKeyError.
-func (c *Catalog) refreshWhole(l *Lookup, base string) error {
-	first, err := c.Find(base)
+func (ks *Keys) refreshWhole(l *Lookup, base string) error {
+	first, err := ks.c.Find(base)
 	if err != nil {
 		return err
 	}
-	return c.withScope(c.wholeKeysOf, first.ID, func(k *topicKeys) error {
+	return ks.withScope(ks.wholeKeysOf, first.ID, func(k *topicKeys) error {
 		var next record.Offset
 		var nullsSince uint64 // both sums rise with any partition's value
 		for _, p := range k.whole.partitions {

@@ -13,25 +13,25 @@ const scansPositions = 1 << 62
 
 // ReadOrScanKeyOfAll is ReadOrScanKey for the newest record in the whole topic whose partition 0 has that id. It scans only a
 // topic without keys, in which no record deletes another.
-func (c *Catalog) ReadOrScanKeyOfAll(id uint64, q KeyQuery) (KeyPage, error) {
-	page, err := c.ReadNewestOfAll(id, [][]byte{q.Key}, 0)
+func (ks *Keys) ReadOrScanKeyOfAll(id uint64, q KeyQuery) (KeyPage, error) {
+	page, err := ks.ReadNewestOfAll(id, [][]byte{q.Key}, 0)
 	if err == nil && page.Records[0].Count == 0 {
 		page.Records = nil
 	}
 	if !errors.Is(err, ErrNoKeys) {
 		return page, err
 	}
-	first, err := c.FindID(id)
+	first, err := ks.c.FindID(id)
 	if err != nil {
 		return page, err
 	}
-	partitions, err := c.Rows(first.Name)
+	partitions, err := ks.c.Rows(first.Name)
 	if err != nil || partitions[0].ID != id {
 		return page, cmp.Or(err, ErrNotFound)
 	}
-	s := keyScan{c: c, key: q.Key, until: time.Now().Add(keyScanTime)}
+	s := keyScan{c: ks.c, key: q.Key, until: time.Now().Add(keyScanTime)}
 	err = s.newestOfAll(partitions, &q)
-	if c.KeysOf(id).Since > 0 { // the topic has just got keys, so it may have tombstones
+	if ks.c.KeysOf(id).Since > 0 { // the topic has just got keys, so it may have tombstones
 		err = ErrNotIndexed
 	}
 	return s.KeyPage, err
