@@ -66,7 +66,7 @@ type Topic struct {
 	// 0: keep the current lag.
 	CompactionLag time.Duration `hcl:"compaction_lag,optional" reload:"yes"`
 	// "zstd" lets the leader compress large batches before it replicates them, and "none" ends that. The leader's block
-	// decides, without a majority. It needs format 5. Empty: keep the current setting.
+	// decides, without a majority. Empty: keep the current setting.
 	Compression string `hcl:"compression,optional" reload:"yes"`
 }
 

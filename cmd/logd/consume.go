@@ -245,8 +245,6 @@ func printRange(ctx context.Context, env cli.Env, connect *cli.Connect, topic st
 		fmt.Fprintln(env.Stderr, "Waiting for new records at the end of the log. Press Ctrl-C to end.")
 	}
 	out := newLineWriter(env.Stdout)
-	o.Connect = connect
-	o.Warnf = warnf(env)
 	err = consume.RangePartitions(ctx, cli.Topic(c, topic).WithTimes(), o, func(partition *uint32, r *logv1.Record) error {
 		text, err := line(partition, r)
 		if err != nil {

@@ -152,16 +152,12 @@ queue redrive -topic orders -n 1 mail`,
 
 func (c *consumerCall) redriveAll(ctx context.Context, limit uint64, inDoubt client.DoubtPolicy) error {
 	progress := cli.ShowCounter(c.env, "redriving", "dead jobs")
-	mayRepeat := false
 	var leftOut leftOutLetters
 	sent, dead, err := c.queue().RedriveAll(ctx, client.RedriveOptions{
-		Limit: limit, Progress: progress.Store, MayRepeat: func() { mayRepeat = true }, LeftOut: leftOut.add, InDoubt: inDoubt,
+		Limit: limit, Progress: progress.Store, LeftOut: leftOut.add, InDoubt: inDoubt,
 	})
 	progress.Stop()
 	leftOut.warn(c.env)
-	if mayRepeat {
-		warnf(c.env)("the appended dead letters may repeat jobs that were cancelled or redriven before. A cluster remembers those after 'logd operator upgrade'")
-	}
 	if err != nil {
 		return err
 	}

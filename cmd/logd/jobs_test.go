@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"encoding/json"
 	"strings"
 	"testing"
@@ -10,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 
-	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/internal/wire/protocol"
 	"github.com/logd-io/logd/pkg/client"
 	"github.com/logd-io/logd/pkg/devcluster/clustertest"
 )
@@ -98,20 +97,9 @@ func TestJobCommands(t *testing.T) {
 	})
 }
 
-// queuesWithoutJobs is a server from before the service Jobs.
-type queuesWithoutJobs struct {
-	logv1.UnimplementedTopicsServer
-}
-
-func (queuesWithoutJobs) SetQueue(context.Context, *logv1.SetQueueRequest) (*logv1.Queue, error) {
-	return &logv1.Queue{Topic: "t", Name: "q"}, nil
-}
-
-func TestJobCommandsSayWhatToUpgrade(t *testing.T) {
-	s := shell{t, []string{"LOGD_ADDR=" + serve(t, func(srv *grpc.Server) { logv1.RegisterTopicsServer(srv, queuesWithoutJobs{}) })}}
-	require.NotContains(t, s.ok("queue set -topic t -lease 1m q"), "Ready")
-	require.NotContains(t, s.ok("queue pause -topic t -format json q"), "jobs")
+func TestJobCommandsSayThatAServerIsTooOld(t *testing.T) {
+	s := shell{t, []string{"LOGD_ADDR=" + serve(t, func(*grpc.Server) {})}}
 	for _, line := range []string{"queue jobs q", "queue job q 0", "queue cancel q 0", "queue run q 0", "queue move -delay 1h q 0", "queue cancel -record-key k q", "queue redrive q 0", "queue set -backoff 1s q", "produce -delay 1h x"} {
-		require.Regexp(t, "(?i)upgrade the nodes, then the proxies", s.exitsWith(1, line+" -topic t").stderr)
+		require.Contains(t, s.exitsWith(1, line+" -topic t").stderr, protocol.TooOld("the server").Error(), line)
 	}
 }

@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"flag"
 	"fmt"
 	"io"
@@ -95,8 +94,7 @@ queue create -topic reports -cron '30 2 * * *' -cron-zone Europe/Berlin nightly`
 					return err
 				}
 				return c.showQueue(ctx, "Created queue", func(ctx context.Context, t *client.Topic) (*logv1.Queue, error) {
-					q, err := consume.CreateQueue(ctx, t, c.Consumer, at, settings())
-					return q, cmp.Or(err, checkApplied(settings(), q))
+					return consume.CreateQueue(ctx, t, c.Consumer, at, settings())
 				})
 			})
 		},
@@ -244,18 +242,8 @@ func setPaused(title string, paused bool) func(*flag.FlagSet, cli.Env) cli.Actio
 
 func (c *consumerCall) setQueue(ctx context.Context, title string, s *logv1.QueueSettings) error {
 	return c.showQueue(ctx, title, func(ctx context.Context, t *client.Topic) (*logv1.Queue, error) {
-		q, err := t.Queue(c.Name).Set(ctx, s)
-		return q, cmp.Or(err, checkApplied(s, q))
+		return t.Queue(c.Name).Set(ctx, s)
 	})
-}
-
-// checkApplied returns an error if q comes from a server that has ignored some of the settings, since it does not know them.
-func checkApplied(s *logv1.QueueSettings, q *logv1.Queue) error {
-	if q.GetJobs() == nil && (cmp.Or(s.BackoffMs, s.MaxBackoffMs, s.DeadAgeMs) != nil || s.MaxBlocked != nil) {
-		return errors.New("the server's version has no -backoff, -max-backoff, -max-blocked or -dead-age; the rest of the command took effect. " +
-			"Upgrade the nodes, then the proxies, and use 'logd queue set'")
-	}
-	return nil
 }
 
 // showQueue runs the callback against a proxy or the leader, and prints the queue that the callback returns.

@@ -48,7 +48,7 @@ topic list -prefix orders. -format json`,
 				if err != nil {
 					return err
 				}
-				search := record.SearchNames(*contains) // here, since older nodes cannot search
+				search := record.SearchNames(*contains)
 				topics = slices.DeleteFunc(topics, func(t *logv1.Topic) bool { return !search.Matches(t.GetName()) })
 				return writeTopics(env.Stdout, *format, topics)
 			}

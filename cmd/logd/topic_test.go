@@ -128,7 +128,7 @@ func TestTopicUsageAndVersionErrors(t *testing.T) {
 		old.exitsWith(2, line)
 	}
 	for _, line := range []string{"produce -topic a x", "topic list", "backup -topic a"} {
-		require.Contains(t, old.exitsWith(1, line).stderr, "has no topics")
+		require.Contains(t, old.exitsWith(1, line).stderr, "the server is too old")
 	}
 }
 

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"net/http"
@@ -10,13 +9,11 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/base/syntax"
 	"github.com/logd-io/logd/internal/clients/jobrange"
 	"github.com/logd-io/logd/internal/testutil"
-	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/devcluster"
 	"github.com/logd-io/logd/pkg/devcluster/clustertest"
 )
@@ -133,19 +130,6 @@ func TestSearchesAllowForPinnedJobs(t *testing.T) {
 			require.NoError(t, err)
 			require.EqualValues(t, 1, found.Offset)
 
-			older := func(ctx context.Context, method string, req, resp proto.Message) error {
-				if method == logv1.Jobs_GetOffsets_FullMethodName {
-					method += "Unknown"
-				}
-				return server.Conn().Invoke(ctx, method, req, resp)
-			}
-			for _, at := range []syntax.Start{{}, {Time: before[4]}, {FromEnd: true, Last: 9}} {
-				point, err := jobrange.Locate(t.Context(), older, "t", at)
-				require.NoError(t, err)
-				_, err = jobrange.Rewind(t.Context(), older, "t", "q", point.Offset, false)
-				require.NoError(t, err)
-				requireJobs("a rewind with an older server", 1, 3, 4, 5)
-			}
 			s.exitsWith(1, "queue rewind -topic t q -to 0")
 
 			offset, err := server.Topic("t").Queue("q").OffsetAt(t.Context(), before[4])

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"strings"
 	"sync/atomic"
 	"testing"
 
@@ -69,13 +68,6 @@ func TestUpgradeNamesBothWaysIfTheLeaderCannotSwitch(t *testing.T) {
 	got := logd(t, "", new(olderLeader).start(t)...)
 	require.Equal(t, 1, got.code)
 	require.Regexp(t, "n1.00000001.*to v0.3.0.*or stop all nodes", got.stderr)
-}
-
-func TestUpgradeAdviceForIDsComesOnce(t *testing.T) {
-	addr := serve(t, func(*grpc.Server) {})
-	got := logd(t, `{"id":1,"value":"a"}`, "produce", "-address", addr, "-topic", "t", "-delay", "1h", "-input", "json")
-	require.Contains(t, got.stderr, "or ids")
-	require.Equal(t, 1, strings.Count(got.stderr, "upgrade"), got.stderr)
 }
 
 // changingLeader reports the next of its formats in each call, as if another version took over between the calls.

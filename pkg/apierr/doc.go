@@ -2,7 +2,8 @@
 //
 // Every error that a node or a proxy returns on purpose is one of the typed values here. On the wire it is a
 // gRPC status with a google.rpc.ErrorInfo. Its domain is "logd" and its reason is one of the Reason
-// constants. Callers decide by the reason, never by the code alone. From decodes a status.
+// constants. Callers decide by the reason, never by the code alone. From decodes a status. CanRetry and
+// CanRetryIdempotent say whether to repeat the call.
 //
 // The invariant: for every kind with a reason, From(kind).Err() is the same value again. That also holds for
 // Unauthenticated and PermissionDenied. Precondition and Corrupt come back as plain status errors.

@@ -6,22 +6,13 @@ import (
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
-// A client decides by the reason of an error whether to send a record again.
+// A client repeats a produce after an unknown outcome only if a request id makes it idempotent.
 func Example() {
-	var err error = apierr.NotLeader{Leader: "storage-2.0123abcd", Address: "10.0.0.2:8400", Term: 7} // as a call returns it
-
-	switch reason := apierr.ReasonOf(err); apierr.RetryOf(reason) {
-	case apierr.RetryNever:
-		fmt.Println("give up:", reason)
-	case apierr.RetryElsewhere:
-		fmt.Println("ask another node:", reason)
-	default:
-		fmt.Println("try again:", reason)
-	}
-	if info, ok := apierr.From(err); ok {
-		fmt.Println(info.Metadata[apierr.KeyLeader])
+	for _, err := range []error{apierr.NotLeader{}, apierr.OutcomeUnknown{}, apierr.TopicNotFound{Topic: "orders"}} { // as calls return them
+		fmt.Println(apierr.ReasonOf(err), apierr.CanRetry(err), apierr.CanRetryIdempotent(err))
 	}
 	// Output:
-	// ask another node: NOT_LEADER
-	// storage-2.0123abcd
+	// NOT_LEADER true true
+	// OUTCOME_UNKNOWN false true
+	// TOPIC_NOT_FOUND false false
 }

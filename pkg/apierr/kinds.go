@@ -183,10 +183,10 @@ func (e OtherCluster) GRPCStatus() *status.Status {
 // its proto path, and Why completes the sentence "<field>: ...".
 type Invalid struct {
 	Field, Why string
-	// IsTooLarge is true if a record exceeds the size limit. Nodes and proxies of v0.3.0 do not set it.
+	// IsTooLarge is true if a record exceeds the size limit.
 	IsTooLarge bool
 	// LargeBytes is set if a node refuses to send a record above 1 MiB to a proxy. It is the size of the response's records.
-	// The proxy reserves that memory and asks again, so only the clients of an older proxy see the error.
+	// The proxy reserves that memory and asks again, so no client sees the error.
 	LargeBytes int
 }
 

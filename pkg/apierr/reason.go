@@ -7,7 +7,7 @@ const Domain = "logd"
 // gRPC code does not.
 type Reason string
 
-// The reasons. RetryOf returns what a producer may do after each.
+// The reasons. CanRetry and CanRetryIdempotent say after which of them a call may be repeated.
 const (
 	ReasonNotLeader       Reason = "NOT_LEADER"
 	ReasonDraining        Reason = "DRAINING"
@@ -81,38 +81,3 @@ const (
 	KeyExpected     = "expected"       // the offset that a conditional append asked for
 	KeyPosition     = "position"       // how many records, of all topics, the responding node has made readable
 )
-
-// Retry says what may be done with a produce that ended in an error.
-type Retry uint8
-
-const (
-	// RetryNever: the same request fails again, or its outcome cannot be settled.
-	RetryNever Retry = iota
-	// RetryElsewhere: certainly not applied; another node may accept it now.
-	RetryElsewhere
-	// RetryLater: certainly not applied; this node may accept it after a pause.
-	RetryLater
-	// RetrySameSequence: perhaps applied; only the same producer id, epoch and
-	// sequence may be sent again.
-	RetrySameSequence
-)
-
-// RetryOf returns what a producer may do after a refusal with reason r. After an unknown or empty reason, the
-// batch may have been applied.
-func RetryOf(r Reason) Retry {
-	switch r {
-	case ReasonNotLeader, ReasonDraining, ReasonNotSent:
-		return RetryElsewhere
-	case ReasonOverloaded, ReasonFailed, ReasonOtherCluster:
-		return RetryLater
-	case ReasonInvalid, ReasonRequestIDReused, ReasonFenced, ReasonUnknownProducer, ReasonSequenceGap,
-		ReasonOutOfRange, ReasonBehind, ReasonPositionUnknown, ReasonResumeFailed, ReasonNotRead,
-		ReasonConflict, ReasonTopicNotFound, ReasonTopicExists, ReasonTopicLimit,
-		ReasonCursorMoved, ReasonCursorNotFound, ReasonQueueNotFound, ReasonGroupNotFound, ReasonAlreadyDone, ReasonConsumerLimit,
-		ReasonKeyNotFound, ReasonKeysDisabled, ReasonCompacted, ReasonTombstonesMissed, ReasonAppendOnly, ReasonPartitioned:
-		return RetryNever
-	default:
-		// A broken connection has no reason. Taking it for a refusal could append the batch twice.
-		return RetrySameSequence
-	}
-}

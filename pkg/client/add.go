@@ -108,7 +108,7 @@ func (c *Client) AddJobs(ctx context.Context, requestID, done string, jobs ...*l
 	var attempts joberr.Attempts
 	attempt := func(ctx context.Context, opt grpc.CallOption) (*logv1.AddJobsResponse, error) {
 		res, err := c.jobs.Add(ctx, req, opt)
-		return res, attempts.Note(len(jobs), res, err, canRetryProduce)
+		return res, attempts.Note(len(jobs), res, err, apierr.CanRetryIdempotent)
 	}
 	switch hasIDs := slices.ContainsFunc(jobs, func(j *logv1.NewJob) bool { return j.GetRequestId() != "" }); {
 	case hasIDs && requestID != "":
@@ -122,7 +122,7 @@ func (c *Client) AddJobs(ctx context.Context, requestID, done string, jobs ...*l
 		_, err = produceOnce(ctx, cmp.Or(requestID, rand.Text()), attempt, hasLost)
 	}
 	if attempts.Results == nil {
-		return nil, explainOldServer(err, "add jobs with priorities, conditions or ids, or tombstones with headers")
+		return nil, err
 	}
 	var firstErr error
 	for i, r := range attempts.Results {

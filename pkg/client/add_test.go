@@ -40,10 +40,9 @@ func TestAddedJobsAreRetriedUnderTheSameIDs(t *testing.T) {
 
 func TestAddedJobsAreRefusedWithARemedy(t *testing.T) {
 	withFixture(t, func(s *fixture) {
-		go s.respond(errOldServer)
 		for want, job := range map[string]client.NewJob{
 			`like 3, not "-1"`: {Priority: -1}, `not "257"`: {Priority: 257}, "in hex": {RequestID: "\xff"},
-			"either a priority or a due time": {Priority: 1, Due: client.After(time.Hour)}, "upgrade the nodes": {Priority: 1},
+			"either a priority or a due time": {Priority: 1, Due: client.After(time.Hour)},
 		} {
 			_, err := s.client.Topic("t").Add(s.ctx, job)
 			require.ErrorContains(s, err, want)

@@ -66,7 +66,7 @@ type TopicSettings struct {
 	Partitions *uint32
 	// CompactionLag is how long compaction spares a record, in whole seconds. An erasure does not wait for it.
 	CompactionLag *time.Duration
-	// Compression is Zstd if the leader should compress large batches before it replicates them. It needs format 5.
+	// Compression is Zstd if the leader should compress large batches before it replicates them.
 	Compression *logv1.Compression
 }
 
@@ -118,14 +118,7 @@ func (t *Topic) CreateWith(ctx context.Context, s TopicSettings) (*logv1.Topic, 
 	if err != nil {
 		return nil, err
 	}
-	if err := apiconf.CheckSupported(t.name, req, t.settingsSender(ctx)); err != nil {
-		return nil, err
-	}
-	created, err := t.client.topics.CreateTopic(ctx, apiconf.CreateRequest(req))
-	if err != nil {
-		return nil, err
-	}
-	return apiconf.Applied(req, created)
+	return t.client.topics.CreateTopic(ctx, apiconf.CreateRequest(req))
 }
 
 // Set changes the topic's settings. A lower limit deletes records permanently. Through a proxy, both the proxy and the
@@ -135,15 +128,11 @@ func (t *Topic) Set(ctx context.Context, s TopicSettings) (*logv1.Topic, error) 
 	if err != nil {
 		return nil, err
 	}
-	return apiconf.SetTopic(req, t.settingsSender(ctx))
-}
-
-func (t *Topic) settingsSender(ctx context.Context) apiconf.Sender {
-	return func(req *logv1.SetTopicRequest) (*logv1.Topic, error) { return t.client.topics.SetTopic(ctx, req) }
+	return t.client.topics.SetTopic(ctx, req)
 }
 
 // Preview checks the settings as Set does, but changes nothing. It returns the topic, whose field Preview says what
-// retention by age would delete. An older leader checks nothing, and leaves that field nil.
+// retention by age would delete.
 func (t *Topic) Preview(ctx context.Context, s TopicSettings) (*logv1.Topic, error) {
 	req, err := s.request(t.name)
 	if err != nil {
@@ -154,7 +143,7 @@ func (t *Topic) Preview(ctx context.Context, s TopicSettings) (*logv1.Topic, err
 
 // Ensure is like Set, but creates a missing topic. It retries after transient errors until ctx ends.
 func (t *Topic) Ensure(ctx context.Context, s TopicSettings) (*logv1.Topic, error) {
-	return retry(ctx, canRetryCall, func(ctx context.Context) (*logv1.Topic, error) {
+	return retry(ctx, apierr.CanRetryIdempotent, func(ctx context.Context) (*logv1.Topic, error) {
 		switch created, err := t.CreateWith(ctx, s); {
 		case apierr.ReasonOf(err) != apierr.ReasonTopicExists:
 			return created, err

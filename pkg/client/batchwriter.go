@@ -41,7 +41,6 @@ type batchWriter struct {
 	cancel  context.CancelFunc
 	wake    chan struct{} // one token: run has work
 	taken   chan struct{} // one token: run has taken the gathered records, or no more are accepted
-	waits   bool          // see serverWaits
 	expires bool          // see canExpire
 
 	spare []byte // the previous message's buffer; only run uses it
@@ -56,7 +55,7 @@ type batchWriter struct {
 }
 
 // openWriter uses ProduceBatchStream if the server's header confirms it. Nothing is sent before, so any failure can fall
-// back to ProduceStream. An older proxy fails an unknown method in several ways while the leader changes.
+// back to ProduceStream. That also works behind a reverse proxy that holds headers back.
 func (t *Topic) openWriter(ctx context.Context) (recordWriter, error) {
 	if late := t.client.lateHeader.Load(); late != nil && time.Since(*late) < lateHeaderPause {
 		return t.openSingleWriter(ctx)
@@ -84,7 +83,7 @@ func (t *Topic) openWriter(ctx context.Context) (recordWriter, error) {
 	}
 	w := &batchWriter{
 		topic: logTopic[0], stream: stream, cancel: cancel, wake: make(chan struct{}, 1), taken: make(chan struct{}, 1),
-		waits: len(header.Get(record.MetadataStreamWaits)) > 0, expires: len(header.Get(tokenerr.MetadataExpires)) > 0,
+		expires: len(header.Get(tokenerr.MetadataExpires)) > 0,
 	}
 	if t.named {
 		w.topic = t.name
@@ -93,7 +92,7 @@ func (t *Topic) openWriter(ctx context.Context) (recordWriter, error) {
 	return w, nil
 }
 
-func (w *batchWriter) serverWaits() bool { return w.waits }
+func (*batchWriter) serverWaits() bool { return true }
 
 func (w *batchWriter) canExpire() bool { return w.expires }
 

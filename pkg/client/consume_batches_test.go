@@ -77,7 +77,7 @@ func TestBatchesCarryWhatSingleResponsesDo(t *testing.T) {
 		appendValues(t, w.proxied, name, b.count, b.size)
 		total += b.count
 	}
-	for server, c := range map[string]*client.Client{"node": w.old, "proxy": w.proxied} {
+	for server, c := range map[string]*client.Client{"node": w.plain, "proxy": w.proxied} {
 		for _, cursor := range []string{"", name} {
 			topics := logv1.NewTopicsClient(c.Conn())
 			singles, err := topics.ConsumeStream(ctx, &logv1.TopicConsumeRequest{Topic: name, Cursor: cursor, WithTimes: true})

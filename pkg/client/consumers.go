@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 
-	"github.com/logd-io/logd/internal/wire/apiconf"
 	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/internal/wire/recorderr"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -94,23 +93,19 @@ func (q *Queue) Describe(ctx context.Context) (*logv1.Queue, error) {
 }
 
 // Set changes the settings that are set in s, or fails with QUEUE_NOT_FOUND. Cron and CronZone also need the permission
-// to produce. If the cluster is too old for them, RateLimit, RateBurst, SkipOverlap or Unique, Set fails.
+// to produce.
 func (q *Queue) Set(ctx context.Context, s *logv1.QueueSettings) (*logv1.Queue, error) {
-	return q.set(ctx, &logv1.SetQueueRequest{Topic: q.topic, Queue: q.name, Settings: s})
+	return q.client.topics.SetQueue(ctx, &logv1.SetQueueRequest{Topic: q.topic, Queue: q.name, Settings: s})
 }
 
 // Ensure is like Set, but creates a missing queue at the topic's lowest offset. s may be nil.
 func (q *Queue) Ensure(ctx context.Context, s *logv1.QueueSettings) (*logv1.Queue, error) {
-	return q.set(ctx, &logv1.SetQueueRequest{Topic: q.topic, Queue: q.name, Settings: s, Create: true})
+	return q.client.topics.SetQueue(ctx, &logv1.SetQueueRequest{Topic: q.topic, Queue: q.name, Settings: s, Create: true})
 }
 
 // EnsureAt is like Ensure, but a new queue begins at the given offset. An existing queue keeps its progress.
 func (q *Queue) EnsureAt(ctx context.Context, offset uint64, s *logv1.QueueSettings) (*logv1.Queue, error) {
-	return q.set(ctx, &logv1.SetQueueRequest{Topic: q.topic, Queue: q.name, Settings: s, Create: true, Offset: &offset})
-}
-
-func (q *Queue) set(ctx context.Context, req *logv1.SetQueueRequest) (*logv1.Queue, error) {
-	return apiconf.SetQueue(req, func(req *logv1.SetQueueRequest) (*logv1.Queue, error) { return q.client.topics.SetQueue(ctx, req) })
+	return q.client.topics.SetQueue(ctx, &logv1.SetQueueRequest{Topic: q.topic, Queue: q.name, Settings: s, Create: true, Offset: &offset})
 }
 
 // Delete deletes the queue. The records and the dead letters stay.

@@ -46,7 +46,7 @@ func (c *Cursor) Next(ctx context.Context, done string, wait time.Duration) (*lo
 // the call after transient errors until ctx ends. After a rewind or a change of owner it fails with CURSOR_MOVED,
 // and also if the record was lost because disks were restored.
 func (c *Cursor) Commit(ctx context.Context, done string) error {
-	_, err := retry(ctx, canRetryCall, func(ctx context.Context) (*logv1.CommitResponse, error) {
+	_, err := retry(ctx, apierr.CanRetryIdempotent, func(ctx context.Context) (*logv1.CommitResponse, error) {
 		return c.client.topics.Commit(ctx, &logv1.CommitRequest{Topic: c.topic, Cursor: c.name, Done: done})
 	})
 	return err
@@ -97,7 +97,7 @@ func (c *Cursor) each(ctx context.Context, fn func(*logv1.ConsumeResponse) error
 // topic must have been deleted.
 func retryPredicate(hadResponse bool) func(error) bool {
 	if hadResponse {
-		return canRetryCall
+		return canReadCursorAgain
 	}
 	return isWorthWaiting
 }
@@ -151,7 +151,7 @@ type joinedError interface {
 
 // checkExists fails if the cursor was deleted. A loop that continued would create it, and redeliver the whole topic.
 func (c *Cursor) checkExists(ctx context.Context) error {
-	_, err := retry(ctx, canRetryCall, c.Describe)
+	_, err := retry(ctx, apierr.CanRetryIdempotent, c.Describe)
 	return cmp.Or(ctx.Err(), err)
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 // RedriveOptions are the options of [Queue.RedriveDead].
@@ -18,8 +19,9 @@ type RedriveOptions struct {
 	Limit uint64
 	// Progress, if set, gets the number of jobs redriven so far.
 	Progress func(total uint64)
-	// MayRepeat, if set, is called at most once: when a letter was appended although the cluster could not tell whether its job
-	// had been cancelled or redriven. Clusters can tell from format 4 on.
+	// MayRepeat is never called: the cluster refuses the letter of a job that was cancelled or redriven.
+	//
+	// Deprecated: Leave it unset.
 	MayRepeat func()
 	// LeftOut, if set, gets each dead letter that the cluster has not taken back, since that would undo a later deletion or
 	// write of its key.
@@ -61,8 +63,8 @@ func (r Redriven) Total() uint64 { return r.InPlace + r.Appended }
 // it fails. It retries after transient errors until ctx ends.
 //
 // A job that the queue lists as dead is redriven in place, as by [Queue.RunNow]. If the queue has forgotten a job, its
-// dead letter is appended to the topic, as by [Queue.Redrive]. So are the others if a server is too old for RunNow, or
-// the caller lacks the permission.
+// dead letter is appended to the topic, as by [Queue.Redrive]. So are the others if the caller lacks the permission
+// for RunNow.
 //
 // The cursor redrive.<queue> of the topic <topic>.dead keeps the progress, so the next call resumes an interrupted one.
 // Jobs whose letters the cursor has passed stay dead. The partitions of a topic are redriven one after the other.
@@ -73,9 +75,9 @@ func (q *Queue) RedriveDead(ctx context.Context, opt RedriveOptions) (Redriven, 
 func (q *Queue) redriveDead(ctx context.Context, opt RedriveOptions) (Redriven, error) {
 	dead := q.client.Topic(q.topic + record.DeadSuffix)
 	r := &redrive{queue: q, opt: opt, cursor: dead.Cursor(record.RedriveCursor(q.name))}
-	_, err := retry(ctx, canRetryCall, q.describeOne)
+	_, err := retry(ctx, apierr.CanRetryIdempotent, q.describeOne)
 	if err == nil {
-		r.letters, err = retry(ctx, canRetryCall, q.describeLetters)
+		r.letters, err = retry(ctx, apierr.CanRetryIdempotent, q.describeLetters)
 	}
 	if err != nil {
 		return Redriven{}, err
@@ -83,7 +85,7 @@ func (q *Queue) redriveDead(ctx context.Context, opt RedriveOptions) (Redriven, 
 	backoff := newBackoff()
 	for {
 		err := r.run(ctx)
-		if err == nil || !errors.Is(err, errReplan) && !canRetryCall(err) {
+		if err == nil || !errors.Is(err, errReplan) && !canReadCursorAgain(err) {
 			return r.sent, err
 		}
 		if pauseAfter(ctx, err, backoff.Next()) != nil {
@@ -113,13 +115,11 @@ type redrive struct {
 	letters    *logv1.Topic // when the call began
 	mustAppend bool         // RunNow was refused
 	shortLists int          // how many lists have lacked jobs that the queue counts as dead
-	hasWarned  bool         // MayRepeat was called
 	sent       Redriven
 
 	// Each run sets these anew:
 
 	firstTracked uint64    // from this letter on, one without a dead job has been dealt with
-	knowsSettled bool      // the cluster refuses the letters of cancelled and redriven jobs
 	dead         []deadJob // those still to be sent, by letter
 	batch        []uint64  // the offsets of the jobs for the next flush
 	done         string    // the token that the next flush commits
@@ -149,14 +149,14 @@ func (r *redrive) plan(ctx context.Context) error {
 	r.dead = nil
 	r.batch = nil
 	r.done = ""
-	info, err := retry(ctx, canRetryCall, r.queue.describeOne)
+	info, err := retry(ctx, apierr.CanRetryIdempotent, r.queue.describeOne)
 	if count := info.GetJobs().GetDead(); count > 0 {
 		r.dead, err = r.queue.deadJobs(ctx)
-		if isJobsRefused(err) {
+		if isDenied(err) {
 			return nil
 		}
 		if err == nil {
-			info, err = retry(ctx, canRetryCall, r.queue.describeOne)
+			info, err = retry(ctx, apierr.CanRetryIdempotent, r.queue.describeOne)
 		}
 		// The cursor would pass the letter of a job that the list lacks, and that job would stay dead.
 		if err == nil && uint64(len(r.dead)) < min(count, info.GetJobs().GetDead()) && r.shortLists < maxShortLists {
@@ -174,7 +174,7 @@ func (r *redrive) plan(ctx context.Context) error {
 func (q *Queue) deadJobs(ctx context.Context) ([]deadJob, error) {
 	var dead []deadJob
 	filter := JobFilter{State: logv1.JobState_JOB_STATE_DEAD}
-	return retry(ctx, canRetryCall, func(ctx context.Context) ([]deadJob, error) {
+	return retry(ctx, apierr.CanRetryIdempotent, func(ctx context.Context) ([]deadJob, error) {
 		for j, err := range q.Jobs(ctx, filter) {
 			if err != nil {
 				return nil, err
@@ -195,7 +195,6 @@ func (r *redrive) readLetters(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	r.knowsSettled = first.GetBatchTokens() // both come with format 4
 	start := first.GetRecord().GetOffset()
 	end := r.letters.GetNext()
 	if first.GetRecord() == nil {
@@ -259,17 +258,12 @@ func (r *redrive) handle(ctx context.Context, res *logv1.ConsumeResponse) error 
 		return nil
 	}
 	r.count(&r.sent.Appended, 1)
-	if !isDead && !r.knowsSettled {
-		r.warnOfRepeat()
-	}
 	return nil
 }
 
-func (r *redrive) warnOfRepeat() {
-	if !r.hasWarned && r.opt.MayRepeat != nil {
-		r.hasWarned = true
-		r.opt.MayRepeat()
-	}
+func isDenied(err error) bool {
+	info, _ := apierr.From(err)
+	return errors.As(info.Err(), new(apierr.PermissionDenied))
 }
 
 // addBelow moves the jobs whose letters lie below an offset to the batch.
@@ -308,11 +302,11 @@ func (r *redrive) flush(ctx context.Context) error {
 func (r *redrive) runBatch(ctx context.Context) error {
 	calls := 0
 	size := uint64(len(r.batch))
-	n, err := retry(ctx, canRetryCall, func(ctx context.Context) (uint64, error) {
+	n, err := retry(ctx, apierr.CanRetryIdempotent, func(ctx context.Context) (uint64, error) {
 		calls++
 		return r.queue.RunNow(ctx, r.batch...)
 	})
-	if isJobsRefused(err) {
+	if isDenied(err) {
 		r.mustAppend = true
 		return errReplan
 	}
@@ -320,7 +314,7 @@ func (r *redrive) runBatch(ctx context.Context) error {
 	if err != nil || n == size {
 		return err
 	}
-	info, err := retry(ctx, canRetryCall, r.queue.describeOne)
+	info, err := retry(ctx, apierr.CanRetryIdempotent, r.queue.describeOne)
 	if err != nil || info.GetFirstTrackedLetter() != r.firstTracked { // the queue may have forgotten the others meanwhile
 		return cmp.Or(err, errReplan)
 	}

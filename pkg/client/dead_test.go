@@ -77,7 +77,7 @@ func (d *deadQueue) giveUp(q *client.Queue, n int) {
 func (d *deadQueue) redrive(limit, inPlace, appended uint64) {
 	d.Helper()
 	var progress uint64
-	sent, err := d.queue.RedriveDead(d.Context(), client.RedriveOptions{Limit: limit, Progress: func(n uint64) { progress = n }, MayRepeat: d.Fail})
+	sent, err := d.queue.RedriveDead(d.Context(), client.RedriveOptions{Limit: limit, Progress: func(n uint64) { progress = n }})
 	require.NoError(d, err)
 	require.Equal(d, client.Redriven{InPlace: inPlace, Appended: appended}, sent)
 	require.Equal(d, sent.Total(), progress)
@@ -135,8 +135,8 @@ func TestRedriveDead(t *testing.T) {
 		d.redrive(0, 0, 5)
 		d.wantJobs(5, 0)
 	})
-	run("through an old proxy", 4, func(d *deadQueue) {
-		d.refuse("List", errOldServer)
+	run("without the permission to list jobs", 4, func(d *deadQueue) {
+		d.refuse("List", apierr.PermissionDenied{})
 		d.redrive(0, 0, 5) // the cluster refuses the letter of the cancelled job
 		d.wantJobs(5, 0)
 	})
@@ -224,10 +224,8 @@ func TestRedriveDeadAppendsAJobThatRetentionHasJustDeleted(t *testing.T) {
 		}()
 		ctx, cancel := context.WithTimeout(s.ctx, time.Minute)
 		defer cancel()
-		warnings := 0
-		sent, err := s.client.Topic("t").Queue("q").RedriveDead(ctx, client.RedriveOptions{MayRepeat: func() { warnings++ }})
+		sent, err := s.client.Topic("t").Queue("q").RedriveDead(ctx, client.RedriveOptions{})
 		require.NoError(s, err)
 		require.Equal(s, client.Redriven{Appended: 1}, sent)
-		require.Equal(s, 1, warnings, "the responses are those of format 3")
 	})
 }

@@ -16,10 +16,7 @@ import (
 	"github.com/logd-io/logd/pkg/client"
 )
 
-var (
-	errUnavailable = status.Error(codes.Unavailable, "connection refused")
-	errOldServer   = status.Error(codes.Unimplemented, "unknown service log.v1.Jobs")
-)
+var errUnavailable = status.Error(codes.Unavailable, "connection refused")
 
 // fixture lets a test play the server of a client, in virtual time and without a connection.
 type fixture struct {

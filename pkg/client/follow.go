@@ -5,12 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"math"
-	"strings"
 
 	"google.golang.org/grpc/metadata"
-	"google.golang.org/grpc/status"
 
 	"github.com/logd-io/logd/internal/base/syntax"
 	"github.com/logd-io/logd/internal/clients/scan"
@@ -21,24 +18,7 @@ import (
 
 // RefusedByTLS reports whether a call failed because one side rejects the other's certificate, or does
 // not speak TLS. Another attempt would fail the same way.
-func RefusedByTLS(err error) bool {
-	message := status.Convert(err).Message()
-	return strings.Contains(message, "tls: ") || strings.Contains(message, "x509: ")
-}
-
-// isBroken reports whether err is a failure of the connection after which another attempt may succeed.
-func isBroken(err error) bool {
-	return errors.Is(err, io.ErrUnexpectedEOF) || apierr.Unreached(err) && !RefusedByTLS(err)
-}
-
-// isTransient reports whether err may go away on retry.
-func isTransient(err error) bool {
-	switch apierr.ReasonOf(err) {
-	case apierr.ReasonDraining, apierr.ReasonNotRead, apierr.ReasonBehind, apierr.ReasonNotLeader, apierr.ReasonOverloaded:
-		return true
-	}
-	return isBroken(err)
-}
+func RefusedByTLS(err error) bool { return apierr.RefusedByTLS(err) }
 
 // Follow is like Consume, but resumes with the next record after its server stops, restarts or cannot be
 // reached. It returns when fn fails, ctx ends or the server refuses the call. It also returns when
@@ -85,7 +65,7 @@ func (t *Topic) FollowFrom(ctx context.Context, from Bookmark, fn func(*logv1.Re
 	}
 	r := &reading{next: from.Next, end: noEnd, clean: &from.CleanOffset, isOfFirstPartition: from.Next != noOffset}
 	if from.TopicID == 0 {
-		now, err := retry(ctx, canRetryCall, func(ctx context.Context) (*logv1.TopicOffsetsResponse, error) { return t.offsets(ctx, nil) })
+		now, err := retry(ctx, apierr.CanRetryIdempotent, func(ctx context.Context) (*logv1.TopicOffsetsResponse, error) { return t.offsets(ctx, nil) })
 		if _, isPartitioned := scan.AsPartitioned(err); isPartitioned && r.canCoverAllPartitions() {
 			r.isOfFirstPartition = from.Next > 0 // the zero Bookmark continues nothing
 			return followAll(ctx, r.rest(id))
@@ -147,11 +127,9 @@ func (t *Topic) follow(ctx context.Context, r *reading, fn func(*logv1.Record) e
 			return fmt.Errorf("the followed log no longer exists: %s", invalid.Why)
 		case info.Reason == apierr.ReasonPartitioned && r.canCoverAllPartitions():
 			return followAll(readCtx, r.rest(t.id))
-		case !isTransient(err):
-			return err
 		}
-		if pauseAfter(ctx, err, backoff.Next()) != nil {
-			return ctx.Err()
+		if err := awaitResume(ctx, err, backoff.Next()); err != nil {
+			return err
 		}
 	}
 	return nil

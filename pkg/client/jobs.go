@@ -118,8 +118,7 @@ func (q *Queue) Move(ctx context.Context, due Due, offsets ...uint64) (uint64, e
 		if due.at != 0 {
 			req.Due = &logv1.MoveJobsRequest_At{At: due.at}
 		}
-		resp, err := q.client.jobs.Move(ctx, req)
-		return resp, explainOldServer(err, "move jobs")
+		return q.client.jobs.Move(ctx, req)
 	})
 }
 
@@ -162,7 +161,7 @@ func (q *Queue) Rewind(ctx context.Context, offset uint64) (*logv1.Queue, error)
 }
 
 // OffsetAt returns the offset of an append time, for PurgeBefore and Rewind. Unlike [Topic.OffsetAt], it allows for pinned
-// jobs. An older server cannot search those, so the result is 0 if they may be newer than the time.
+// jobs.
 func (q *Queue) OffsetAt(ctx context.Context, at time.Time) (uint64, error) {
 	p, err := jobrange.Locate(ctx, jobrange.Over(q.client.Conn()), q.topic, syntax.Start{Time: at})
 	return p.Offset, err

@@ -13,7 +13,7 @@ import (
 func (q *Queue) JobsOfKey(ctx context.Context, key string, f JobFilter) iter.Seq2[*logv1.Job, error] {
 	return pagedJobs(f, func(from uint64, limit uint32) (jobPage, error) {
 		page, err := q.client.jobs.Find(ctx, &logv1.FindJobsRequest{Topic: q.topic, Queue: q.name, State: f.State, Offset: from, Limit: limit, Key: []byte(key)})
-		return jobPage{page.GetJobs(), page.GetMore(), page.GetNext()}, explainOldServer(err, "find jobs by key")
+		return jobPage{page.GetJobs(), page.GetMore(), page.GetNext()}, err
 	})
 }
 

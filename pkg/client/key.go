@@ -8,6 +8,7 @@ import (
 
 	"github.com/logd-io/logd/internal/clients/scan"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 // Key reads and writes the records of one key in a topic. It never changes, and is safe for concurrent use. All its calls
@@ -53,7 +54,7 @@ func (k Key) Find(ctx context.Context) (*logv1.KeyResult, error) {
 func (k Key) findAlone(ctx context.Context) (*logv1.KeyResult, error) {
 	req := &logv1.GetKeyRequest{Topic: k.topic.name, TopicId: k.topic.id, Key: k.key, Linearizable: k.linearizable, WithTimes: k.topic.withTimes}
 	for {
-		res, err := retry(ctx, canRetryCall, func(ctx context.Context) (*logv1.GetKeyResponse, error) { return k.topic.client.keys.Get(ctx, req) })
+		res, err := retry(ctx, apierr.CanRetryIdempotent, func(ctx context.Context) (*logv1.GetKeyResponse, error) { return k.topic.client.keys.Get(ctx, req) })
 		if err != nil {
 			return nil, err
 		}
@@ -97,14 +98,16 @@ func (k Key) History(ctx context.Context) iter.Seq2[*logv1.Record, error] {
 // HistoryWith is [Key.History] with options.
 func (k Key) HistoryWith(ctx context.Context, opt HistoryOptions) iter.Seq2[*logv1.Record, error] {
 	return func(yield func(*logv1.Record, error) bool) {
-		req, err := retry(ctx, canRetryCall, func(ctx context.Context) (*logv1.ReadKeyRangeRequest, error) { return k.firstRequest(ctx, opt) })
+		req, err := retry(ctx, apierr.CanRetryIdempotent, func(ctx context.Context) (*logv1.ReadKeyRangeRequest, error) { return k.firstRequest(ctx, opt) })
 		if err != nil {
 			yield(nil, err)
 			return
 		}
 		oldest := uint64(math.MaxUint64) // of the yielded records
 		for more := true; more; {
-			page, err := retry(ctx, canRetryCall, func(ctx context.Context) (*logv1.ReadKeyResponse, error) { return k.readPage(ctx, req) })
+			page, err := retry(ctx, apierr.CanRetryIdempotent, func(ctx context.Context) (*logv1.ReadKeyResponse, error) {
+				return k.topic.client.keys.ReadRange(ctx, req)
+			})
 			// The caller would otherwise build a state from records on both sides of a deletion.
 			if page.GetDeletedBefore() > oldest && !opt.WithDeleted {
 				err = ErrKeyDeleted
@@ -134,12 +137,4 @@ func (k Key) firstRequest(ctx context.Context, opt HistoryOptions) (*logv1.ReadK
 	err := scan.SetKeyRange(ctx, scanSource{k.topic}, req, opt.Since.at, opt.Until.asEnd())
 	req.Offset = max(req.GetOffset(), opt.From)
 	return req, err
-}
-
-func (k Key) readPage(ctx context.Context, req *logv1.ReadKeyRangeRequest) (*logv1.ReadKeyResponse, error) {
-	if plain := scan.AsPlainRead(req); plain != nil {
-		return k.topic.client.keys.Read(ctx, plain)
-	}
-	page, err := k.topic.client.keys.ReadRange(ctx, req)
-	return page, explainOldServer(err, "read a history newest first or up to a bound")
 }

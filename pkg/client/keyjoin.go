@@ -29,8 +29,8 @@ const (
 	maxJoinedGets     = 128
 	maxJoinedKeyBytes = 1 << 10
 
-	// A lane shares no calls for a while after one has failed. The cause may last: an older server, a topic without keys,
-	// large records or a slow link.
+	// A lane shares no calls for a while after one has failed. The cause may last: a topic without keys, large
+	// records or a slow link.
 	minJoinPause = 100 * time.Millisecond
 	maxJoinPause = time.Minute
 
@@ -212,23 +212,13 @@ func (j *getJoiner) call(terms getTerms, keys [][]byte) []*logv1.KeyResult {
 	// The call has the context of no Get, since each may end before the others.
 	ctx, cancel := context.WithTimeout(context.Background(), sharedCallTimeout)
 	defer cancel()
-	var header metadata.MD
 	res, err := j.keys.GetMany(ctx, &logv1.GetManyKeysRequest{
 		Topic: terms.topic, TopicId: terms.topicID, Keys: keys, Linearizable: terms.linearizable, WithTimes: terms.withTimes,
-	}, grpc.Header(&header))
-	if err != nil || len(res.GetResults()) > len(keys) || mayBypassSession(header) {
+	})
+	if err != nil || len(res.GetResults()) > len(keys) {
 		return nil
 	}
 	return res.GetResults()
-}
-
-// mayBypassSession reports whether a response of GetMany may have come through a proxy of v0.3.0. Such a proxy serves Get
-// within the client's session, but passes GetMany on to the leader unseen. After a new value from the leader, the
-// caller's next Get could then return an older one from a follower.
-func mayBypassSession(header metadata.MD) bool {
-	isInSession := len(header.Get(record.MetadataPosition)) > 0
-	isDirect := len(header.Get(record.MetadataDirect)) > 0
-	return !isInSession && !isDirect
 }
 
 func (j *getJoiner) noteOutcome(lane *getLane, isComplete bool) {

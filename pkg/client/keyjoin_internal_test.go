@@ -30,10 +30,9 @@ const echoTime = 100 * time.Microsecond
 type echoKeys struct {
 	logv1.KeysClient
 
-	mu     sync.Mutex
-	groups []int // the number of keys in each GetMany
-	isOld  bool
-	header metadata.MD // of GetMany
+	mu          sync.Mutex
+	groups      []int // the number of keys in each GetMany
+	refusesMany bool
 }
 
 var errDenied = status.Error(codes.PermissionDenied, "denied")
@@ -62,15 +61,14 @@ func (e *echoKeys) Get(ctx context.Context, req *logv1.GetKeyRequest, _ ...grpc.
 	return &logv1.GetKeyResponse{Record: r}, err
 }
 
-func (e *echoKeys) GetMany(ctx context.Context, req *logv1.GetManyKeysRequest, opts ...grpc.CallOption) (*logv1.GetManyKeysResponse, error) {
+func (e *echoKeys) GetMany(ctx context.Context, req *logv1.GetManyKeysRequest, _ ...grpc.CallOption) (*logv1.GetManyKeysResponse, error) {
 	defer wait.Sleep(ctx, echoTime) //nolint:errcheck // only a delay
 	e.mu.Lock()
 	e.groups = append(e.groups, len(req.Keys))
-	isOld := e.isOld
-	*opts[0].(grpc.HeaderCallOption).HeaderAddr = e.header
+	refusesMany := e.refusesMany
 	e.mu.Unlock()
-	if isOld {
-		return nil, status.Error(codes.Unimplemented, "unknown method")
+	if refusesMany {
+		return nil, apierr.KeysDisabled{Topic: req.Topic}
 	}
 	res := new(logv1.GetManyKeysResponse)
 	for _, key := range req.Keys {
@@ -99,7 +97,7 @@ type joinRig struct {
 
 func withJoiner(t *testing.T, test func(joinRig)) {
 	testutil.Bubble(t, func(t *testing.T) {
-		server := &echoKeys{header: metadata.Pairs("logd-position", "cluster:1")}
+		server := new(echoKeys)
 		test(joinRig{t, server, newGetJoiner(server, nil), (&Client{keys: server}).Topic("t")})
 		time.Sleep(time.Second) // a shared call may outlast its Gets
 	})
@@ -242,9 +240,9 @@ func TestAJoinedGetEndsWithItsOwnContext(t *testing.T) {
 	})
 }
 
-func TestAnOlderServerGetsFewSharedCallsUntilItsUpgrade(t *testing.T) {
+func TestATopicWithoutKeysGetsFewSharedCallsUntilItHasThem(t *testing.T) {
 	withJoiner(t, func(r joinRig) {
-		r.server.isOld = true
+		r.server.refusesMany = true
 		round := func() {
 			r.crowd(r.topic.Key("k"))
 			r.requireEcho(r.get("k"), 3*echoTime)
@@ -254,25 +252,13 @@ func TestAnOlderServerGetsFewSharedCallsUntilItsUpgrade(t *testing.T) {
 			round()
 		}
 		require.Len(r, r.groups(), 7, "the pauses double")
-		r.server.isOld = false
+		r.server.refusesMany = false
 		time.Sleep(maxJoinPause)
 		for range 3 {
 			round()
 		}
 		require.Len(r, r.groups(), 10)
 	})
-}
-
-func TestASharedCallThatBypassesTheSessionIsNotUsed(t *testing.T) {
-	for header, want := range map[string]time.Duration{"logd-position": 2 * echoTime, "logd-direct": 2 * echoTime, "other": 3 * echoTime} {
-		withJoiner(t, func(r joinRig) {
-			r.server.header = metadata.Pairs(header, "true")
-			r.crowd(r.topic.Key("k"))
-			get := r.get("k")
-			r.requireEcho(get, want)
-			require.Equal(r, want, get.took, "%s: the third turn is the Get's own call", header)
-		})
-	}
 }
 
 func TestIdleLanesAreForgotten(t *testing.T) {

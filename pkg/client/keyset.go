@@ -4,6 +4,7 @@ import (
 	"context"
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 // The limits of the keys in one call.
@@ -83,9 +84,9 @@ func appendRecordsOf(records []*logv1.Record, results []*logv1.KeyResult) []*log
 func (s KeySet) readPage(ctx context.Context) (results []*logv1.KeyResult, topicID uint64, _ error) {
 	t := s.topic
 	req := &logv1.GetManyKeysRequest{Topic: t.name, TopicId: t.id, Keys: s.firstKeys(), Linearizable: s.linearizable, WithTimes: t.withTimes}
-	res, err := retry(ctx, canRetryCall, func(ctx context.Context) (*logv1.GetManyKeysResponse, error) { return t.client.keys.GetMany(ctx, req) })
+	res, err := retry(ctx, apierr.CanRetryIdempotent, func(ctx context.Context) (*logv1.GetManyKeysResponse, error) { return t.client.keys.GetMany(ctx, req) })
 	if err != nil {
-		return nil, 0, explainOldServer(err, "read several keys in one call")
+		return nil, 0, err
 	}
 	if n := len(res.GetResults()); n == 0 || n > len(req.GetKeys()) {
 		return nil, 0, errNoRecord

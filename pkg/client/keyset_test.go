@@ -10,8 +10,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -26,7 +24,7 @@ import (
 type keyWorld struct {
 	testing.TB
 	proxied *client.Client
-	old     *client.Client // reaches the node, as if that lacked GetMany and ReadRange
+	plain   *client.Client // reaches the node, and reads by key only with Keys.Get and Keys.Read
 	streams *int           // that proxied has opened
 }
 
@@ -41,17 +39,23 @@ func startKeyWorld(t testing.TB) keyWorld {
 			return open(ctx, d, c, method, o...)
 		}))
 	require.NoError(t, err)
-	w.old, err = client.Dial(node.Addr(), certificate.Client(tlsconf.ALPNgRPC, tlsconf.RoleStorage, node.Name), grpc.WithUnaryInterceptor(
+	w.plain, err = client.Dial(node.Addr(), certificate.Client(tlsconf.ALPNgRPC, tlsconf.RoleStorage, node.Name), grpc.WithUnaryInterceptor(
 		func(ctx context.Context, method string, req, res any, c *grpc.ClientConn, invoke grpc.UnaryInvoker, o ...grpc.CallOption) error {
-			if method == logv1.Keys_ReadRange_FullMethodName || method == logv1.Keys_GetMany_FullMethodName {
-				return status.Error(codes.Unimplemented, "unknown method")
+			if r, isRange := req.(*logv1.ReadKeyRangeRequest); isRange {
+				if r.GetStrict() { // a scan, which then uses streams
+					return apierr.KeysDisabled{}
+				}
+				method = logv1.Keys_Read_FullMethodName
+				req = &logv1.ReadKeyRequest{
+					Topic: r.Topic, TopicId: r.TopicId, Key: r.Key, Offset: r.Offset, Limit: r.Limit, WithDeleted: r.WithDeleted, WithTimes: r.WithTimes,
+				}
 			}
 			return invoke(ctx, method, req, res, c, o...)
 		}))
 	require.NoError(t, err)
 	t.Cleanup(func() {
 		w.proxied.Close()
-		w.old.Close()
+		w.plain.Close()
 	})
 	return w
 }
@@ -141,9 +145,9 @@ func testTheIndexAgreesWithScans(w keyWorld) {
 	w.compareReads(random, true)
 }
 
-// compareReads compares random reads of the topic "mixed" with what older methods give.
+// compareReads compares random reads of the topic "mixed" with what plainer methods give.
 func (w keyWorld) compareReads(random *rand.Rand, isIndexed bool) {
-	ctx, topic, old := w.Context(), w.proxied.Topic("mixed").WithTimes(), w.old.Topic("mixed").WithTimes()
+	ctx, topic, plain := w.Context(), w.proxied.Topic("mixed").WithTimes(), w.plain.Topic("mixed").WithTimes()
 	scan := func(t *client.Topic, r client.Range) (records []*logv1.Record, _ apierr.Reason) {
 		err := t.Scan(ctx, r, func(r *logv1.Record) error { records = append(records, r); return nil })
 		if apierr.ReasonOf(err) != apierr.ReasonOutOfRange {
@@ -160,14 +164,14 @@ func (w keyWorld) compareReads(random *rand.Rand, isIndexed bool) {
 		r := []client.Range{{}, {}, {Text: "1"}, {Header: "h0"}, {TimeFrom: time.Unix(0, 5)}}[random.IntN(5)]
 		r.Key, r.NewestFirst, r.Limit = someKeys[random.IntN(5)], random.IntN(2) == 0, random.Uint64N(2)*random.Uint64N(9)
 		r.From, r.Until = client.AtOffset(from), client.AtOffset(until)
-		want, wantReason := scan(old, r)
+		want, wantReason := scan(plain, r)
 		got, reason := scan(topic, r)
 		require.Equal(w, wantReason, reason, "%+v", r)
 		require.True(w, sameRecords(want, got), "%+v gives %v, want %v", r, got, want)
 		found += len(got)
 
 		o := client.HistoryOptions{From: from, WithDeleted: random.IntN(2) == 0}
-		want = slices.DeleteFunc(w.history(old.Key(r.Key), o), func(r *logv1.Record) bool { return r.Offset >= until })
+		want = slices.DeleteFunc(w.history(plain.Key(r.Key), o), func(r *logv1.Record) bool { return r.Offset >= until })
 		if r.NewestFirst {
 			slices.Reverse(want)
 		}
@@ -183,7 +187,7 @@ func (w keyWorld) compareReads(random *rand.Rand, isIndexed bool) {
 	newest, err := topic.Keys(someKeys...).Get(ctx)
 	require.NoError(w, err)
 	for i, key := range someKeys {
-		want, _ := old.Key(key).Get(ctx)
+		want, _ := plain.Key(key).Get(ctx)
 		require.True(w, proto.Equal(want, newest[i]), key)
 	}
 }
@@ -207,8 +211,6 @@ func testASnapshotIsOneMoment(w keyWorld) {
 		require.Equal(w, records[0].GetValue(), records[999].GetValue())
 	}
 	require.NoError(w, <-written)
-	_, err := w.old.Topic("moments").Keys("a").Get(w.Context())
-	require.ErrorContains(w, err, "upgrade the nodes")
 }
 
 func testLargeReadsComeInPages(w keyWorld) {

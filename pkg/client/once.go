@@ -152,7 +152,7 @@ func retryProduce[T any](ctx context.Context, produce func(context.Context, grpc
 			sent = sent || server.Addr != nil || apierr.Answered(err)
 		}
 		// A refusal says nothing about earlier attempts, so an unknown outcome takes precedence over it.
-		if !canRetryProduce(err) {
+		if !apierr.CanRetryIdempotent(err) {
 			return res, cmp.Or(unknownErr, err)
 		}
 		if pauseAfter(ctx, err, backoff.Next()) != nil {
@@ -173,7 +173,7 @@ func (c *Client) offsetTakenCheck(parts ...*logv1.TopicRecords) func(context.Con
 		if i < 0 || conflict.Next <= conflict.Expected {
 			return false
 		}
-		found, err := retry(ctx, canRetryCall, func(ctx context.Context) (*logv1.Record, error) {
+		found, err := retry(ctx, apierr.CanRetryIdempotent, func(ctx context.Context) (*logv1.Record, error) {
 			return c.Topic(parts[i].GetTopic()).ReadLinearizable(ctx, conflict.Expected)
 		})
 		return err == nil && !isCopy(found, parts[i].GetRecords()[0])
@@ -198,13 +198,4 @@ func isCopy(found, own *logv1.Record) bool {
 // in flight will be refused in the same way.
 func isInputGone(info apierr.Info) bool {
 	return info.Reason == apierr.ReasonAlreadyDone || info.Reason == apierr.ReasonCursorMoved || info.Reason == apierr.ReasonQueueNotFound
-}
-
-// canRetryProduce returns whether a produce with a request id may succeed if it is sent again.
-func canRetryProduce(err error) bool {
-	switch apierr.ReasonOf(err) {
-	case apierr.ReasonOutcomeUnknown, apierr.ReasonNotSent, apierr.ReasonOverloaded, apierr.ReasonDraining, apierr.ReasonNotLeader:
-		return true
-	}
-	return isBroken(err)
 }

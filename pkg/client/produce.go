@@ -60,8 +60,8 @@ type Producer struct {
 // Producer opens a stream that lives until ctx ends or Close is called. The window is the most records that may be in
 // flight, and so in doubt if the stream breaks.
 //
-// A window of 0 allows 8 MiB instead, of which each record takes its size and 32 bytes. With a server before v0.5.0, it
-// also allows at most DefaultWindow records.
+// A window of 0 allows 8 MiB instead, of which each record takes its size and 32 bytes. Behind a reverse proxy that holds
+// headers back, it also allows at most DefaultWindow records.
 func (c *Client) Producer(ctx context.Context, window int) (*Producer, error) {
 	return c.Log().Producer(ctx, window)
 }

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc"
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 // Queue shares the records of a topic among workers. It needs a proxy or the leader, and is safe for
@@ -55,7 +56,7 @@ func (q *Queue) Ack(ctx context.Context, receipts ...string) ([]logv1.AckResult,
 // AckAndReceive is Ack, and leases further records in the same call. It never waits for them, whatever opt.Wait
 // is: after a response without any, call Receive. With a backlog, a worker thus makes one call for each batch.
 func (q *Queue) AckAndReceive(ctx context.Context, opt ReceiveOptions, receipts ...string) (*logv1.AckResponse, error) {
-	return q.send(ctx, canRetryCall, &logv1.AckRequest{
+	return q.send(ctx, apierr.CanRetryIdempotent, &logv1.AckRequest{
 		Action: logv1.AckAction_ACK_ACTION_DONE, Receipts: receipts, NextRecords: max(opt.Max, 1),
 		Worker: cmp.Or(opt.Worker, rand.Text()), Process: opt.Process,
 	})
@@ -64,10 +65,10 @@ func (q *Queue) AckAndReceive(ctx context.Context, opt ReceiveOptions, receipts 
 // Retry ends the current attempts as failed. Each record comes again after delay or, after its last attempt,
 // becomes a dead letter with that reason. The delay is at most 366 days. 0 means the queue's backoff.
 func (q *Queue) Retry(ctx context.Context, delay time.Duration, reason string, receipts ...string) ([]logv1.AckResult, error) {
-	if delay <= maxAckDelay { // servers of all versions have this call
+	if delay <= maxAckDelay {
 		return q.ack(ctx, &logv1.AckRequest{Action: logv1.AckAction_ACK_ACTION_RETRY, Receipts: receipts, DelayMs: millis(delay), Reason: reason})
 	}
-	res, err := sendReceipts(ctx, canRetryCall, q.client.jobs.Retry, &logv1.RetryRequest{
+	res, err := sendReceipts(ctx, apierr.CanRetryIdempotent, q.client.jobs.Retry, &logv1.RetryRequest{
 		Topic: q.topic, Queue: q.name, Receipts: receipts, DelayMs: new(longMillis(delay)), Reason: cutReason(reason),
 	})
 	return res.GetResults(), err
@@ -76,7 +77,7 @@ func (q *Queue) Retry(ctx context.Context, delay time.Duration, reason string, r
 // Release ends the leases without counting an attempt: at a shutdown, or to postpone the jobs. Each record comes again
 // after delay, which is at most 366 days.
 func (q *Queue) Release(ctx context.Context, delay time.Duration, receipts ...string) ([]logv1.AckResult, error) {
-	res, err := sendReceipts(ctx, canRetryCall, q.client.jobs.Release, &logv1.ReleaseRequest{
+	res, err := sendReceipts(ctx, apierr.CanRetryIdempotent, q.client.jobs.Release, &logv1.ReleaseRequest{
 		Topic: q.topic, Queue: q.name, Receipts: receipts, DelayMs: longMillis(delay),
 	})
 	return res.GetResults(), err
@@ -104,7 +105,7 @@ func cutReason(reason string) string {
 }
 
 func (q *Queue) ack(ctx context.Context, req *logv1.AckRequest) ([]logv1.AckResult, error) {
-	res, err := q.send(ctx, canRetryCall, req)
+	res, err := q.send(ctx, apierr.CanRetryIdempotent, req)
 	return res.GetResults(), err
 }
 

@@ -25,7 +25,7 @@ func (q *Queue) EnsureAtTime(ctx context.Context, at time.Time, s *logv1.QueueSe
 		return nil, err
 	}
 	if topiclist.CheckSingle(t) != nil {
-		return q.set(ctx, &logv1.SetQueueRequest{Topic: q.topic, Queue: q.name, Settings: s, Create: true, Time: appendTimeField(at)})
+		return q.client.topics.SetQueue(ctx, &logv1.SetQueueRequest{Topic: q.topic, Queue: q.name, Settings: s, Create: true, Time: appendTimeField(at)})
 	}
 	offset, err := q.OffsetAt(ctx, at)
 	if err != nil {
@@ -68,7 +68,7 @@ func (q *Queue) redriveEach(ctx context.Context, opt RedriveOptions, redrive fun
 	if apierr.ReasonOf(err) != apierr.ReasonPartitioned {
 		return total, err
 	}
-	all, err := retry(ctx, canRetryCall, func(ctx context.Context) ([]*logv1.Queue, error) { return q.client.Queues(ctx, q.topic) })
+	all, err := retry(ctx, apierr.CanRetryIdempotent, func(ctx context.Context) ([]*logv1.Queue, error) { return q.client.Queues(ctx, q.topic) })
 	if err != nil {
 		return total, err
 	}
@@ -114,7 +114,7 @@ func (q *Queue) describeLetters(ctx context.Context) (*logv1.Topic, error) {
 }
 
 func nextLetter(ctx context.Context, cursor *Cursor, done string) (*logv1.ConsumeResponse, error) {
-	res, err := retry(ctx, canRetryCall, func(ctx context.Context) (*logv1.ConsumeResponse, error) { return cursor.Next(ctx, done, 0) })
+	res, err := retry(ctx, apierr.CanRetryIdempotent, func(ctx context.Context) (*logv1.ConsumeResponse, error) { return cursor.Next(ctx, done, 0) })
 	if err == nil && res.Partition != nil {
 		return nil, apierr.Partitioned{Topic: cursor.topic}
 	}

@@ -108,7 +108,7 @@ func TestVisitSeesWhatConsumeOwns(t *testing.T) {
 	for size := range 4 {
 		appendValues(t, w.proxied, "t", total/4, size*300)
 	}
-	for _, c := range []*client.Client{w.old, w.proxied} {
+	for _, c := range []*client.Client{w.plain, w.proxied} {
 		topic := c.Topic("t").WithTimes()
 		var owned []*logv1.Record
 		require.NoError(t, topic.ConsumeRange(t.Context(), 1, total-1, func(rec *logv1.Record) error {

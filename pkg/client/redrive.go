@@ -27,8 +27,7 @@ import (
 // tell whether a key was deleted, Redrive fails at that letter; [RedriveOptions.InDoubt] gets past it.
 // It also fails if a letter to append exceeds the limit of a record, as that of a Kafka client can. The error names the offset.
 //
-// Prefer [Queue.RedriveDead], which appends nothing for a job that the queue still lists. Before format 4, Redrive also sends the
-// letters of jobs that [Queue.RunNow] or [Queue.Cancel] has dealt with.
+// Prefer [Queue.RedriveDead], which appends nothing for a job that the queue still lists.
 func (q *Queue) Redrive(ctx context.Context, limit uint64) (sent uint64, _ error) {
 	return q.RedriveWithProgress(ctx, limit, func(uint64) {})
 }
@@ -43,11 +42,11 @@ func (q *Queue) RedriveWithProgress(ctx context.Context, limit uint64, progress 
 }
 
 func (q *Queue) appendLetters(ctx context.Context, limit uint64, progress func(sent uint64)) (sent uint64, _ error) {
-	if _, err := retry(ctx, canRetryCall, q.describeOne); err != nil {
+	if _, err := retry(ctx, apierr.CanRetryIdempotent, q.describeOne); err != nil {
 		return 0, err
 	}
 	dead := q.client.Topic(q.topic + record.DeadSuffix)
-	letters, err := retry(ctx, canRetryCall, q.describeLetters)
+	letters, err := retry(ctx, apierr.CanRetryIdempotent, q.describeLetters)
 	if err != nil || letters.GetLowest() == letters.GetNext() {
 		return 0, err
 	}

@@ -2,9 +2,9 @@ package client
 
 import (
 	"context"
+	"errors"
+	"io"
 	"time"
-
-	"google.golang.org/grpc/status"
 
 	"github.com/logd-io/logd/internal/base/wait"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -27,27 +27,20 @@ const minPause = 100 * time.Millisecond
 // newBackoff returns the pauses between the attempts of one call.
 func newBackoff() wait.Backoff { return wait.Backoff{Min: minPause, Max: time.Second} }
 
-// canRetryCall reports whether a call about a cursor or a queue may succeed if it is retried.
-func canRetryCall(err error) bool {
-	isTimeout := status.Code(err) == status.FromContextError(context.DeadlineExceeded).Code()
-	return isTimeout || isTransient(err) || canRetryProduce(err) || apierr.ReasonOf(err) == apierr.ReasonResumeFailed
+// canReadCursorAgain is the rule for the loops of cursors. Unlike a reader with an offset, they go on after RESUME_FAILED: the
+// cluster checks the next call's token, and moves the cursor back if that record was lost.
+func canReadCursorAgain(err error) bool {
+	return apierr.CanRetryIdempotent(err) || apierr.ReasonOf(err) == apierr.ReasonResumeFailed
 }
 
 // never is the rule for a call that gets one attempt.
 func never(error) bool { return false }
 
-// isJobsRefused reports whether a call of the service Jobs has failed where the service Topics may still work: a server
-// is too old, or the caller lacks a permission.
-func isJobsRefused(err error) bool {
-	code := status.Code(err).String()
-	return code == "Unimplemented" || code == "PermissionDenied"
-}
-
-// isWorthWaiting is canRetryCall for loops, which also wait for their topic to be created. A new queue needs a topic
-// for dead letters, so its loop also waits while too many topics are being created.
+// isWorthWaiting is the rule for the first call of a loop, which also waits for its topic to be created. A new queue needs
+// a topic for dead letters, so its loop also waits while too many topics are being created.
 func isWorthWaiting(err error) bool {
 	info, _ := apierr.From(err)
-	return canRetryCall(err) || info.Reason == apierr.ReasonTopicNotFound || info.Metadata[apierr.KeyLimit] == "creations_per_minute"
+	return canReadCursorAgain(err) || info.Reason == apierr.ReasonTopicNotFound || info.Metadata[apierr.KeyLimit] == "creations_per_minute"
 }
 
 // retry makes attempts at a call until it succeeds, canRetry rejects its error, or ctx ends. It returns the last result.
@@ -76,6 +69,19 @@ func retryEvery[T any](ctx context.Context, interval time.Duration, canRetry fun
 func pauseAfter(ctx context.Context, err error, pause time.Duration) error {
 	info, _ := apierr.From(err)
 	return wait.Sleep(ctx, max(pause, info.RetryAfter()))
+}
+
+// awaitResume pauses after a stream has failed with err. It returns nil if the reader is to open the next one.
+func awaitResume(ctx context.Context, err error, pause time.Duration) error {
+	switch {
+	case !apierr.CanRetryIdempotent(err):
+		return err
+	case pauseAfter(ctx, err, pause) == nil:
+		return nil
+	case apierr.Answered(err), apierr.Unreached(err), errors.Is(err, io.ErrUnexpectedEOF):
+		return ctx.Err()
+	}
+	return err // the deadline of ctx itself has ended the stream
 }
 
 // withGrace returns a context that ends d after ctx does, or d from now if ctx has ended.

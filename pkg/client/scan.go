@@ -66,8 +66,7 @@ type Range struct {
 // Scan is no snapshot of a topic with keys: compaction may remove a record whose replacement lies beyond the range.
 //
 // Scan reads all partitions, and keeps the order of each partition and of each key. BeforeEnd counts in each partition, and
-// an offset fails with PARTITIONED. Before format 5, Scan reads one partition after the other, or merges them by append time
-// if the topic has keys.
+// an offset fails with PARTITIONED.
 func (t *Topic) Scan(ctx context.Context, r Range, fn func(*logv1.Record) error) error {
 	return t.ScanPartitions(ctx, r, func(_ *uint32, rec *logv1.Record) error { return fn(rec) })
 }
@@ -119,12 +118,7 @@ func (t *Topic) ScanPartitions(ctx context.Context, r Range, fn func(partition *
 	if walk.SkipToKey(ctx, refusal.Partitions, get) {
 		return walk.Read(ctx, page, each)
 	}
-	whole := t.whole(q, true)
-	err = whole.Read(ctx, page, each)
-	if whole.IsUnsupported(err) {
-		return walk.ReadAll(ctx, page.Records, each)
-	}
-	return err
+	return t.whole(q, true).Read(ctx, page, each)
 }
 
 // sourceOf returns the source for one of t's partitions, or for their bare name.

@@ -34,7 +34,7 @@ func (t *Topic) Schedule(ctx context.Context, due Due, rec *logv1.Record) (uint6
 }
 
 // Schedule is [Client.ProduceBatch] for records that queues deliver when they are due. Unless done is empty, it also
-// finishes that input, as [Client.ProduceDone] does. A server without scheduled jobs appends nothing, and returns Unimplemented.
+// finishes that input, as [Client.ProduceDone] does.
 func (c *Client) Schedule(ctx context.Context, requestID, done string, due Due, parts ...*logv1.TopicRecords) ([]uint64, error) {
 	return c.produceBatch(ctx, ProduceOptions{RequestID: requestID, Done: done, Due: &due}, parts)
 }

@@ -40,8 +40,8 @@ func (t *Topic) WithID(id uint64) *Topic {
 	return &pinned
 }
 
-// WithTimes returns a Topic whose reads set each record's AppendTime and Due, as do those of its keys and cursors. An older
-// server sets neither. A produce does not act on Due: to copy a scheduled job, pass that time to [Topic.Schedule].
+// WithTimes returns a Topic whose reads set each record's AppendTime and Due, as do those of its keys and cursors.
+// A produce does not act on Due: to copy a scheduled job, pass that time to [Topic.Schedule].
 func (t *Topic) WithTimes() *Topic {
 	timed := *t
 	timed.withTimes = true

@@ -133,3 +133,15 @@ func TestTheClientChecksTopicArgumentsAndResponses(t *testing.T) {
 	_, err = c.ProduceBatch(t.Context(), "", c.Topic("a").Part(record(1)))
 	require.ErrorContains(t, err, "0 offsets for 1 parts")
 }
+
+// The log has lost records that the reader has seen, so the same offset may be another record by now.
+func TestFollowEndsIfItsStreamCannotBeResumed(t *testing.T) {
+	withFixture(t, func(s *fixture) {
+		go func() {
+			s.ended <- s.client.Topic("t").WithID(2).Follow(s.ctx, 3, func(*logv1.Record) error { return nil })
+		}()
+		s.respond(apierr.NotSent{})
+		s.respond(apierr.ResumeFailed{Offset: 3})
+		require.Equal(s, apierr.ReasonResumeFailed, apierr.ReasonOf(<-s.ended))
+	})
+}

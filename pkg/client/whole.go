@@ -7,6 +7,7 @@ import (
 
 	"github.com/logd-io/logd/internal/clients/scan"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 // FollowPartitions is like [Topic.Follow], but begins at any Bound, and also passes each record's partition. That is nil
@@ -20,7 +21,7 @@ func (t *Topic) FollowPartitions(ctx context.Context, from Bound, fn func(partit
 	pinned := t
 	if !from.at.Exact {
 		q := scan.Query{TopicID: t.id, From: from.at}
-		s, err := retry(ctx, isTransient, func(ctx context.Context) (*scan.Scan, error) { return scan.Open(ctx, scanSource{t}, q) })
+		s, err := retry(ctx, apierr.CanRetryIdempotent, func(ctx context.Context) (*scan.Scan, error) { return scan.Open(ctx, scanSource{t}, q) })
 		if _, isPartitioned := scan.AsPartitioned(err); isPartitioned {
 			return followAll(ctx, q)
 		}
@@ -68,11 +69,11 @@ func followWhole(ctx context.Context, whole *scan.Whole, fn func(scan.Step, *log
 			return fnErr
 		})
 		// An error of fn may look transient, but it ends the call.
-		if fnErr != nil || !isTransient(err) {
+		if fnErr != nil || err == nil {
 			return err
 		}
-		if pauseAfter(ctx, err, backoff.Next()) != nil {
-			return ctx.Err()
+		if err := awaitResume(ctx, err, backoff.Next()); err != nil {
+			return err
 		}
 	}
 }

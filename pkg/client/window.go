@@ -22,7 +22,7 @@ func newSendWindow(records int, serverWaits bool) sendWindow {
 	case serverWaits:
 		return sendWindow{maxRecords: math.MaxInt, maxBytes: defaults.WindowBytes}
 	}
-	// An older node ends streams with OVERLOADED if all of them together have too much in flight.
+	// With ProduceStream, each record is a message of its own, which costs the server more than its size.
 	return sendWindow{maxRecords: DefaultWindow, maxBytes: defaults.WindowBytes}
 }
 

@@ -28,17 +28,12 @@ import (
 // stalledTopics acknowledges nothing until resume is closed.
 type stalledTopics struct {
 	logv1.UnimplementedTopicsServer
-	isOld  bool // it does not promise to slow streams down
 	isDeaf bool // it does not read either
 	resume chan struct{}
 }
 
 func (s *stalledTopics) ProduceBatchStream(stream logv1.Topics_ProduceBatchStreamServer) error {
-	header := metadata.Pairs("logd-log-topic", "default")
-	if !s.isOld {
-		header.Set("logd-stream-waits", "true")
-	}
-	if err := stream.SendHeader(header); err != nil {
+	if err := stream.SendHeader(metadata.Pairs("logd-log-topic", "default")); err != nil {
 		return err
 	}
 	counts := make(chan int, 1<<16)
@@ -108,8 +103,6 @@ func TestTheDefaultWindowIsBoundedInBytes(t *testing.T) {
 		"large":                   {record: sized(1_000_000), want: 8},
 		"headers count":           {record: withHeader, want: 8 << 20 / (proto.Size(withHeader) + 32)},
 		"larger than the window":  {record: sized(9 << 20), want: 1},
-		"small, older server":     {server: stalledTopics{isOld: true}, record: sized(100), want: 1024},
-		"large, older server":     {server: stalledTopics{isOld: true}, record: sized(1_000_000), want: 8},
 		"DefaultWindow is counts": {window: client.DefaultWindow, record: sized(100), want: 1024},
 		"explicit, beyond 8 MiB":  {window: 12, record: sized(1_000_000), want: 12},
 	} {

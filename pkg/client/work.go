@@ -15,6 +15,7 @@ import (
 	"github.com/logd-io/logd/internal/base/defaults"
 	"github.com/logd-io/logd/internal/base/wait"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 var (
@@ -163,7 +164,7 @@ func (p *pool) receive(ctx context.Context, opt ReceiveOptions) ([]*logv1.Delive
 	}
 	var existed bool // when the last call began
 	canRetry := p.withErrorReports(func(err error) bool {
-		mayPass := canRetryCall(err) || !existed && isWorthWaiting(err)
+		mayPass := apierr.CanRetryIdempotent(err) || !existed && isWorthWaiting(err)
 		if !mayPass {
 			return false
 		}
@@ -220,12 +221,7 @@ func (p *pool) handle(ctx context.Context, k *keeper, d *logv1.Delivery) (*logv1
 	}
 	if ctx.Err() != nil {
 		k.end()
-		if err := p.release(ctx, o, 0); !isJobsRefused(err) {
-			return nil, err
-		}
-		if !k.begin(d, cancel) { // without Release, only running the job saves its attempt
-			return nil, nil
-		}
+		return nil, p.release(ctx, o, 0)
 	}
 	o.err = p.fn(jobCtx, d)
 	isLeaseLost := errors.Is(context.Cause(jobCtx), ErrLeaseLost)

@@ -100,22 +100,15 @@ func (p *pool) giveUp(ctx context.Context, o outcome) error {
 	return p.report(ctx, o, p.ack(&logv1.AckRequest{Action: logv1.AckAction_ACK_ACTION_GIVE_UP, Receipts: []string{o.receipt}, Reason: o.err.Error()}))
 }
 
-// fail returns a job to the queue. It tries the service Jobs each time, since servers may be upgraded while a pool runs.
-func (p *pool) fail(ctx context.Context, o outcome) (err error) {
+// fail returns a job to the queue.
+func (p *pool) fail(ctx context.Context, o outcome) error {
 	switch {
 	case p.isShutdown(ctx, o.err):
-		err = p.release(ctx, o, 0)
+		return p.release(ctx, o, 0)
 	case errors.Is(o.err, ErrRelease):
-		err = p.release(ctx, o, releaseDelay)
-	default:
-		err = p.retry(ctx, o)
+		return p.release(ctx, o, releaseDelay)
 	}
-	if !isJobsRefused(err) {
-		return err
-	}
-	return p.report(ctx, o, p.ack(&logv1.AckRequest{
-		Action: logv1.AckAction_ACK_ACTION_RETRY, Receipts: []string{o.receipt}, Reason: o.err.Error(), DelayMs: millis(p.opt.delay(o.attempt)),
-	}))
+	return p.retry(ctx, o)
 }
 
 func (p *pool) retry(ctx context.Context, o outcome) error {
@@ -154,7 +147,7 @@ func (p *pool) report(ctx context.Context, o outcome, call ackCall) error {
 		if info, _ := apierr.From(err); o.err != nil && info.Metadata[apierr.KeyDisk] != "" {
 			lowDiskAttempts++
 		}
-		return canRetryCall(err) && lowDiskAttempts < maxLowDiskAttempts
+		return apierr.CanRetryIdempotent(err) && lowDiskAttempts < maxLowDiskAttempts
 	}, call)
 	if lowDiskAttempts == maxLowDiskAttempts {
 		p.opt.OnError(fmt.Errorf("%s comes again after its lease: %w", o.job, err))

@@ -37,8 +37,8 @@ type keeper struct {
 	interrupt context.CancelFunc      // ends the extension in flight; nil if there is none
 }
 
-// begin keeps the lease of d. A running record can come again, after its lease has expired or from a new leader before
-// format 3. Then the running job gets the new receipt and lease, which may be shorter, and begin returns false.
+// begin keeps the lease of d. A running record can come again, after its lease has expired. Then the running job
+// gets the new receipt and lease, which may be shorter, and begin returns false.
 func (k *keeper) begin(d *logv1.Delivery, cancelJob context.CancelCauseFunc) bool {
 	p := k.pool
 	job := jobIDOf(d)
@@ -115,7 +115,7 @@ func (k *keeper) startExtension() {
 	interval := k.interval
 	call := p.ack(&logv1.AckRequest{Action: logv1.AckAction_ACK_ACTION_EXTEND, Receipts: []string{k.receipt}})
 	p.extending.Go(func() {
-		res, err := p.send(ctx, interval, canRetryCall, call) // a new leader waits only one lease
+		res, err := p.send(ctx, interval, apierr.CanRetryIdempotent, call) // a new leader waits only one lease
 		if err := k.noteExtension(ctx, res, err); err != nil {
 			p.opt.OnError(err)
 		}
@@ -138,7 +138,7 @@ func (k *keeper) noteExtension(ctx context.Context, res *logv1.AckResponse, err 
 	case err == nil && res.GetResults()[0] == logv1.AckResult_ACK_RESULT_ALREADY_DONE: // perhaps by fn, with ProduceDone
 	case res.GetLeaseMs() > 0:
 		k.schedule(res.GetLeaseMs())
-	default: // after an error, or from a node that is too old to report the lease
+	default: // the extension has failed
 		k.timer.Reset(k.interval)
 	}
 	return err

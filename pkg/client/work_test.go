@@ -32,13 +32,10 @@ func TestWorkRepeatsAReceiveWithItsNameAndBacksOff(t *testing.T) {
 		}
 		for attempt, ms := range map[uint32]uint32{1: 1000, 3: 4000, 255: 600000} {
 			s.respond(delivery("r", attempt))
-			first := s.respond(errOldServer).(*logv1.RetryRequest)
+			first := accept[logv1.RetryRequest](s)
 			require.Nil(s, first.DelayMs, "the queue's backoff goes first")
 			require.EqualValues(s, ms, first.GetDefaultDelayMs())
 			require.Equal(s, "bad ?", first.GetReason())
-			req := s.ack(ackRetry, ackOK)
-			require.Equal(s, ms, req.GetDelayMs())
-			require.Equal(s, "bad ?", req.GetReason())
 		}
 		s.respond(apierr.QueueNotFound{})
 		require.ErrorAs(s, <-s.ended, new(apierr.QueueNotFound))
@@ -124,17 +121,16 @@ func TestAWorkerContinuesIfLowDiskBlocksItsDeadLetter(t *testing.T) {
 	})
 }
 
-func TestWorkRunsALateJobThatItCannotReleaseAndEndsWithoutAServer(t *testing.T) {
+func TestWorkReleasesALateJobAndEndsWithoutAServer(t *testing.T) {
 	withFixture(t, func(s *fixture) {
 		s.work(client.WorkOptions{Grace: time.Minute}, untilCancelled)
 		receive, began := <-s.calls, time.Now()
 		s.stop()
 		synctest.Wait()
 		receive.response <- delivery("r", 1)
-		require.IsType(s, &logv1.ReleaseRequest{}, s.respond(errOldServer))
-		s.ack(ackExtend, ackOK)
+		require.IsType(s, &logv1.ReleaseRequest{}, s.respond(nil))
 		require.ErrorContains(s, <-s.ended, "acknowledging offset 0")
-		require.Equal(s, 75*time.Second, time.Since(began))
+		require.Equal(s, 15*time.Second, time.Since(began))
 	})
 }
 
@@ -188,10 +184,9 @@ func TestOnlyAJobsOwnFailureCostsAnAttempt(t *testing.T) {
 					return c.fn(ctx)
 				})
 				s.respond(delivery("r", 1))
-				req := s.respond(errOldServer)
+				req := s.respond(&logv1.AckResponse{Results: []logv1.AckResult{ackOK}})
 				require.IsType(s, c.want, req)
 				require.Equal(s, c.delayMs, req.(interface{ GetDelayMs() uint64 }).GetDelayMs())
-				s.ack(ackRetry, ackOK)
 				s.stop()
 				require.Equal(s, context.Canceled, <-s.ended)
 			})

@@ -376,12 +376,9 @@ func TestAFailedReadOfATopicIsNotCorruption(t *testing.T) {
 	}
 }
 
-func TestChecksumsAreVerifiedWhenPlantedIsSet(t *testing.T) {
+func TestChecksumsAreVerified(t *testing.T) {
 	mem := memfs.New()
 	o := smallOptions(unmapped(mem))
-	p := &o.Planted
-	p.CutAnyDamage, p.SkipDamage, p.AppendAfterCut, p.UnseededHeaders, p.CutCommitted = true, true, true, true, true
-	p.TrustPayloads, p.TrustOffsets, p.WrongSkip, p.TrustLinks = true, true, true, true
 	l := newMixedLog(t, o, 30)
 	l.reopen()
 	l.requireIntact()

@@ -67,14 +67,6 @@ type Options struct {
 
 	Logger     hclog.Logger          // nil: quiet
 	Registerer prometheus.Registerer // nil: no metrics
-
-	// Planted has no effect. It exists so that code which sets its fields compiles.
-	//
-	// Deprecated: Leave it unset.
-	Planted struct {
-		CutAnyDamage, SkipDamage, AppendAfterCut, UnseededHeaders, CutCommitted bool
-		TrustPayloads, TrustOffsets, WrongSkip, TrustLinks                      bool
-	}
 }
 
 // Entry is one entry of the replicated log. The log's cache, its callers and its

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/internal/base/syntax"
-	"github.com/logd-io/logd/internal/clients/cli"
 	"github.com/logd-io/logd/internal/clients/scan"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -25,9 +24,6 @@ type Options struct {
 	Follow       bool   // wait for new records at the end of the topic
 	Limit        uint64 // the most records to show; 0: no limit
 	Linearizable bool   // read only the record at the offset From
-	// Connect opens the connections for following several partitions before format 5. Without it, that fails with PARTITIONED.
-	Connect *cli.Connect
-	Warnf   func(format string, args ...any) // needed with Connect
 }
 
 // IsReversed returns whether a range ends before it begins, whatever the topic contains.

@@ -2,13 +2,14 @@ package consume
 
 import (
 	"context"
-	"errors"
 	"math"
 	"time"
 
+	"github.com/logd-io/logd/internal/base/wait"
 	"github.com/logd-io/logd/internal/wire/batched"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"
 )
 
@@ -19,9 +20,6 @@ const (
 	// longestPoll is how long one call waits for a record.
 	longestPoll = 10 * time.Second
 )
-
-// errNoBatchEnd reports a cluster before format 5.
-var errNoBatchEnd = errors.New("the leader names no batch_end")
 
 // batchPrinter prints a topic with keys and several partitions, in each key's order. The leader chooses each batch: Consume
 // returns its first record and its end, and a stream of that partition brings the rest.
@@ -56,11 +54,7 @@ func (p *cursorPrinter) printInBatches(ctx context.Context, leader *client.Clien
 			return false, err
 		}
 	}
-	err = p.whileCommitting(ctx, func(_, printCtx context.Context, _ context.CancelCauseFunc) error { return b.printAll(printCtx) })
-	if errors.Is(err, errNoBatchEnd) {
-		return false, nil
-	}
-	return true, err
+	return true, p.whileCommitting(ctx, func(_, printCtx context.Context, _ context.CancelCauseFunc) error { return b.printAll(printCtx) })
 }
 
 func (b *batchPrinter) findEnds(ctx context.Context, leader *client.Client, partitions []*logv1.Topic) error {
@@ -90,8 +84,6 @@ func (b *batchPrinter) printAll(ctx context.Context) error {
 			continue
 		case first.GetRecord() == nil:
 			return errEnd
-		case first.GetBatchEnd() == 0:
-			return errNoBatchEnd
 		}
 		if err := b.printBatch(ctx, first); err != nil {
 			return err
@@ -159,4 +151,34 @@ func (b *batchPrinter) printOne(ctx context.Context, res *logv1.ConsumeResponse)
 	}
 	b.done = res.GetDone()
 	return b.print(ctx, res)
+}
+
+func (p *cursorPrinter) describe(ctx context.Context) (c *logv1.Cursor, _ error) {
+	err := p.connect.RetryWhileNotLeader(ctx, func(ctx context.Context) (err error) {
+		c, err = p.cursor.Describe(ctx)
+		return err
+	})
+	return c, err
+}
+
+// next is Cursor.Next. Like a stream, it follows a rewind, and with Follow it outlasts an outage.
+func (p *cursorPrinter) next(ctx context.Context, done string, patience time.Duration) (res *logv1.ConsumeResponse, _ error) {
+	for {
+		err := p.connect.RetryWhileNotLeader(ctx, func(ctx context.Context) (err error) {
+			res, err = p.cursor.Next(ctx, done, patience)
+			return err
+		})
+		switch reason := apierr.ReasonOf(err); {
+		case err == nil:
+			return res, nil
+		case reason == apierr.ReasonCursorMoved:
+			done = ""
+			_, err = p.describe(ctx) // Next would create a deleted cursor again
+		case p.Follow && apierr.CanRetryIdempotent(err):
+			err = wait.Sleep(ctx, commitInterval)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"time"
 
 	"github.com/logd-io/logd/internal/clients/cli"
 	"github.com/logd-io/logd/internal/clients/scan"
@@ -26,9 +27,6 @@ func (p *cursorPrinter) streamPartitions(ctx context.Context, leader *client.Cli
 	}
 	if p.Follow || p.Ownership.Exclusive {
 		warnOfKeyOrder(ctx, p.connect, p.Consumer.Topic, p.Warnf)
-	}
-	if isFinished, err := p.printInKeyOrder(ctx, leader); err != nil || isFinished {
-		return err
 	}
 	if !p.Follow {
 		return p.drainPartitions(ctx, leader)
@@ -64,8 +62,8 @@ func (p *cursorPrinter) drainPartitions(ctx context.Context, leader *client.Clie
 		if err != nil {
 			return err
 		}
-		if hasKeys(described) { // the partition may have got another one's key since the run began
-			if isFinished, err := p.printInKeyOrder(ctx, leader); err != nil || isFinished {
+		if hasKeys(described) { // the topic may have got keys since the run began
+			if isFinished, err := p.printInBatches(ctx, leader); err != nil || isFinished {
 				return err
 			}
 		}
@@ -114,3 +112,22 @@ func (p *cursorPrinter) ofPartition(partition uint32) string {
 	}
 	return " of " + p.topicOf(partition)
 }
+
+// DescribeTimeout bounds what a warning adds to a read, which works without a leader.
+const DescribeTimeout = 2 * time.Second
+
+// warnOfKeyOrder warns if a topic, whose partitions are read side by side, has keys. It leaves all errors to the read.
+func warnOfKeyOrder(ctx context.Context, connect *cli.Connect, topic string, warnf func(string, ...any)) {
+	ctx, cancel := context.WithTimeout(ctx, DescribeTimeout)
+	defer cancel()
+	_ = connect.ToLeader(ctx, func(ctx context.Context, leader *client.Client) error {
+		described, err := leader.Topic(topic).Describe(ctx)
+		if hasKeys(described) {
+			warnf("-follow and -exclusive keep no order between partitions. If a key is in several, an old value may be printed after " +
+				"a newer one or a tombstone; to copy the topic's keys, leave out these flags")
+		}
+		return err
+	})
+}
+
+func hasKeys(t *logv1.Topic) bool { return t.GetKeys() != logv1.KeyMode_KEY_MODE_UNSPECIFIED }

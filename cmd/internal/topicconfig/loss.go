@@ -53,10 +53,6 @@ func appendOnlyWarnings(t *logv1.Topic, s client.TopicSettings) []string {
 // ageWarnings describes what retention by age deletes once t has the settings.
 func ageWarnings(t *logv1.Topic, s client.TopicSettings) (lines []string) {
 	p := t.GetPreview()
-	if p == nil && t.GetNext() > t.GetLowest() && mayShortenAge(t, s) {
-		return []string{fmt.Sprintf("Topic %s has the offsets [%d, %d). This may permanently delete its older records, and scheduled jobs before they are due. "+
-			"The leader's version of logd cannot count them.", t.GetName(), t.GetLowest(), t.GetNext())}
-	}
 	period := "A retention period of "
 	if followsCluster(t, s) {
 		period = "The cluster's retention period of "
@@ -92,15 +88,6 @@ func followsCluster(t *logv1.Topic, s client.TopicSettings) bool {
 	}
 	hasLimit := hasAge || hasSize
 	return !hasLimit && !hasKeys && !isAppendOnly
-}
-
-// mayShortenAge judges without a preview, and so without the cluster's settings.
-func mayShortenAge(t *logv1.Topic, s client.TopicSettings) bool {
-	if s.RetainAge != nil && *s.RetainAge > 0 {
-		was := time.Duration(t.GetRetainSeconds()) * time.Second
-		return was == 0 || *s.RetainAge < was
-	}
-	return followsCluster(t, s) && !followsCluster(t, client.TopicSettings{})
 }
 
 // otherLossWarnings describes what happens to pinned jobs, and what the cluster's size and compaction delete.

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/logd-io/logd/internal/clients/tunnel"
+	"github.com/logd-io/logd/internal/wire/protocol"
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
@@ -38,20 +39,8 @@ func Explain(err error) error {
 		text = message + " (read with -from earliest, or run 'logd cursor rewind -to earliest')"
 	case len(st.Details()) > 0 || code == "Unknown":
 		text = message // the server has explained it
-	case code == "Unimplemented" && strings.Contains(message, "unknown method") && isOfGrownService(message):
-		text = "the server's version is too old for this command: upgrade the nodes, then the proxies (" + message + ")"
-	case code == "Unimplemented" && strings.Contains(message, "log.v1.Topics"):
-		text = "the server's version has no topics: upgrade the nodes, then the proxies (" + message + ")"
-	case code == "Unimplemented" && strings.Contains(message, "; upgrade "):
-		text = message // a proxy has named the old node
-	case code == "Unimplemented" && strings.Contains(message, "log.v1.Jobs"):
-		text = "the server's version cannot schedule, list or change jobs: upgrade the nodes, then the proxies (" + message + ")"
-	case code == "Unimplemented" && strings.Contains(message, "log.v1.Keys"):
-		text = "the server's version cannot read or write by key: upgrade the nodes, then the proxies (" + message + ")"
-	case code == "Unimplemented" && strings.Contains(message, "log.v1.Groups"):
-		text = "the server's version has no Kafka groups: upgrade the nodes, then the proxies (" + message + ")"
-	case code == "Unimplemented" && strings.Contains(message, "log.v1.Transactions"):
-		text = "the server's version has no Kafka transactions: upgrade the nodes, then the proxies (" + message + ")"
+	case code == "Unimplemented" && strings.Contains(message, "log.v1."): // every supported server has all of log.v1
+		text = protocol.TooOld("the server").Error() + " (" + message + ")"
 	case code == "DeadlineExceeded":
 		text = "no response in time: " + message
 	case code == "Unauthenticated" && strings.Contains(message, "plaintext"):
@@ -108,8 +97,3 @@ func explainConnection(message string) string {
 // Code returns the name of err's gRPC status code, for people. Programs should use the error's reason, which package
 // apierr reads.
 func Code(err error) string { return status.Code(err).String() }
-
-// isOfGrownService reports whether a message names a service that older servers have, but without its newer methods.
-func isOfGrownService(message string) bool {
-	return strings.Contains(message, "log.v1.Topics") || strings.Contains(message, "log.v1.Groups")
-}

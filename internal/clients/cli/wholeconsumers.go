@@ -7,7 +7,7 @@ import (
 	"github.com/logd-io/logd/pkg/client"
 )
 
-// WholeCursors is Cursors with one sum for each cursor of a topic with several partitions. An older leader lists each partition.
+// WholeCursors is Cursors with one sum for each cursor of a topic with several partitions.
 func (c *Connect) WholeCursors(ctx context.Context, topic string) ([]*logv1.Cursor, error) {
 	return listWhole(ctx, c, topic, func(ctx context.Context, server logv1.TopicsClient, req *logv1.ListConsumersRequest) ([]*logv1.Cursor, bool, error) {
 		page, err := server.ListCursors(ctx, req)

@@ -52,15 +52,6 @@ func (c *Cluster) searched(r Range) {
 	}
 }
 
-func isTransient(err error) bool {
-	switch apierr.ReasonOf(err) {
-	case apierr.ReasonNotLeader, apierr.ReasonDraining, apierr.ReasonBehind, apierr.ReasonNotRead, apierr.ReasonNotSent,
-		apierr.ReasonOutcomeUnknown, apierr.ReasonOverloaded, apierr.ReasonResumeFailed:
-		return true
-	}
-	return !apierr.Answered(err)
-}
-
 // retry runs an idempotent attempt until it succeeds. An attempt that makes progress calls extend, which restarts the timeouts.
 func (c *Cluster) retry(ctx context.Context, attempt func(ctx context.Context, extend func()) error) error {
 	backoff := wait.Backoff{Min: 50 * time.Millisecond, Max: time.Second}
@@ -78,7 +69,7 @@ func (c *Cluster) retry(ctx context.Context, attempt func(ctx context.Context, e
 		}
 		cancel()
 		c.hasResponded = c.hasResponded || err == nil || apierr.Answered(err)
-		if err == nil || !c.hasResponded || !isTransient(err) {
+		if err == nil || !c.hasResponded || !apierr.CanRetryIdempotent(err) {
 			return err
 		}
 		info, _ := apierr.From(err)
@@ -306,7 +297,7 @@ func (c *Cluster) wait(ctx context.Context, id uint64, skipsBucket bool) (pendin
 					reasons = append(reasons, "the bucket "+m.GetReason())
 				}
 			}
-		case !isTransient(err):
+		case ctx.Err() == nil && !apierr.CanRetryIdempotent(err):
 			return pending, err
 		case ctx.Err() == nil || reasons == nil:
 			reasons = []string{"no leader responds: " + err.Error()}

@@ -19,7 +19,7 @@ const maxNamedRanges = 100
 
 // letters is what a plan knows of the selected topic's dead letters.
 type letters struct {
-	known    *logv1.DeadLetters // nil: the leader is too old to tell, or has refused
+	known    *logv1.DeadLetters // nil: the leader has refused
 	refusal  error
 	hidden   []string // the topics with letters on which the caller has no permission
 	advice   string   // about the last of the hidden topics
@@ -47,7 +47,6 @@ func (p *partitionPlan) askForLetters(ctx context.Context) error {
 	switch {
 	case err == nil:
 		p.letters.known = resp.GetDeadLetters()
-	case info.Reason == apierr.ReasonInvalid: // an older leader misses the erasure's id
 	case info.Code == (apierr.PermissionDenied{}).GRPCStatus().Code(): // a search alone needs no permission to erase
 		p.letters.refusal = err
 	default:

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/logd-io/logd/internal/base/syntax"
@@ -34,14 +33,11 @@ func Locate(ctx context.Context, call Call, topic string, at syntax.Start) (Poin
 	req := &logv1.TopicOffsetsRequest{Topic: topic, Time: at.UnixNano()}
 	o := new(logv1.TopicOffsetsResponse)
 	err := call(ctx, logv1.Jobs_GetOffsets_FullMethodName, req, o)
-	if status.Code(err).String() == "Unimplemented" {
-		o, err = legacyOffsets(ctx, call, req)
-	}
 	if err != nil {
 		return Point{}, err
 	}
 	// A local clock that is ahead would take new records for old ones.
-	if byCluster := time.Unix(0, o.GetNow()).Add(-at.Ago); at.Ago > 0 && o.GetNow() != 0 && byCluster.Sub(at.Time).Abs() > time.Minute {
+	if byCluster := time.Unix(0, o.GetNow()).Add(-at.Ago); at.Ago > 0 && byCluster.Sub(at.Time).Abs() > time.Minute {
 		return Locate(ctx, call, topic, syntax.Start{Time: byCluster})
 	}
 	return Point{o.GetTopicId(), o.GetLowest(), o.GetNext(), at.Resolve(o.GetLowest(), o.GetNext(), o.GetAtTime())}, nil

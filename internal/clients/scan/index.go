@@ -16,8 +16,8 @@ type Index interface {
 
 const maxKeyPage = 1000 // records
 
-// byIndex reads one page of the filter's key. If the call fails, streams read the rest of the range: they need no index
-// and no new server, and they report whatever else is wrong.
+// byIndex reads one page of the filter's key. If the call fails, streams read the rest of the range: they need no index,
+// and they report whatever else is wrong.
 func (s *Scan) byIndex(ctx context.Context, page *Page, each func([]byte) error) error {
 	span, q := s.rest, &s.query
 	req := &logv1.ReadKeyRangeRequest{

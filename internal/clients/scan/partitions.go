@@ -37,7 +37,7 @@ func (q *Query) HasOffsets() bool {
 }
 
 // Walk scans all partitions of a topic, one after the other. It resolves the query for each when it gets there.
-// It keeps no order between partitions, so it serves only a key that lies in one, and clusters that cannot serve a Whole.
+// It keeps no order between partitions, so it serves only a key that lies in one.
 type Walk struct {
 	Topic string // the bare name
 	Query Query  // without offsets; its TopicID is that of partition 0, which Read sets
@@ -45,8 +45,6 @@ type Walk struct {
 	// SourceOf returns the Source for a name. Read uses only the last one. Probe on the bare name needs no leader.
 	SourceOf func(name string) Source
 	Count    uint32 // of partitions; Read sets it
-
-	hasKeys bool // known in the callback of the first record
 }
 
 // IsFinished reports whether Read has passed the last partition.
@@ -113,10 +111,7 @@ func (w *Walk) readPartition(ctx context.Context, left *Page, each func(uint32, 
 	}
 	// A full page still passes empty partitions, so that it does not announce a page without records.
 	if !left.isFull() {
-		err = s.read(ctx, left, func(response []byte) error {
-			w.hasKeys = s.hasKeys
-			return each(partition, response)
-		})
+		err = s.read(ctx, left, func(response []byte) error { return each(partition, response) })
 		w.At.Rest = new(s.rest)
 	}
 	return s.rest.Len() > 0, err

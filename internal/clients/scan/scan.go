@@ -1,12 +1,12 @@
 // Package scan reads a range of a topic, oldest or newest first, with an optional filter. The HTTP API, logd consume and
-// the Go client share it. It needs only GetOffsets, Consume and ConsumeStream, so it works with servers of any version.
+// the Go client share it.
 // A filter with a key uses the topic's index where it can, with the same results.
 //
 // Open resolves the range to offsets and a topic id. From then on, appends do not change the range, and a topic that
 // is deleted and created again ends the scan with TOPIC_NOT_FOUND. Each Read takes a page from one end of the range.
 // What remains is again a range, so a client can resume at any server, and no server keeps state for it.
 //
-// A Scan reads one partition. A Whole reads all partitions of a topic through one stream, which needs format 5.
+// A Scan reads one partition. A Whole reads all partitions of a topic through one stream.
 //
 // Records stay encoded as ConsumeResponses. A filter is then cheap, and memory is easy to bound: a decoded record with
 // many headers can take a hundred times its encoded size.

@@ -20,7 +20,7 @@ import (
 type WholeSource func(ctx context.Context, req *logv1.TopicConsumeRequest, each func(response []byte) error) error
 
 // Whole reads all partitions of a topic through one stream, in which the node keeps each key's order. Use it only after a
-// server has refused the topic with PARTITIONED, or with a bookmark: released servers ignore its request's new fields.
+// server has refused the topic with PARTITIONED, or with a bookmark.
 type Whole struct {
 	Topic  string // for errors
 	Source WholeSource
