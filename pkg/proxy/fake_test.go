@@ -24,6 +24,8 @@ import (
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/tlstest"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
+	"github.com/logd-io/logd/internal/wire/protocol"
+	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/proxy"
 	"github.com/logd-io/logd/pkg/tlsconf"
@@ -50,8 +52,9 @@ type node struct {
 	leader  string // guarded by mu
 	cluster string // guarded by mu
 	next    uint64 // guarded by mu
+	format  uint32 // guarded by mu
 
-	endless atomic.Bool // FetchStream sends large records as long as the caller reads them
+	endless atomic.Bool // FetchTopicStream sends large records as long as the caller reads them
 
 	calls       chan call     // each passed-through call that came in; 16 are more than a test makes
 	releaseSlow chan struct{} // closed: calls of Slow finish
@@ -69,7 +72,7 @@ func startNode(t testing.TB, ca *tlstest.CA) *node {
 	t.Helper()
 	lis := testutil.Listen(t)
 	n := &node{
-		id: "n1.0000000a", addr: lis.Addr().String(), leader: "n1.0000000a", cluster: uuid, next: 1,
+		id: "n1.0000000a", addr: lis.Addr().String(), leader: "n1.0000000a", cluster: uuid, next: 1, format: protocol.Oldest,
 		calls: make(chan call, 16), releaseSlow: make(chan struct{}), waitErrs: make(chan error, 16),
 	}
 	src := ca.Source(t, tlsconf.RoleStorage, "n1")
@@ -97,11 +100,11 @@ func (n *node) WatchCluster(_ *nodev1.WatchClusterRequest, s grpc.ServerStreamin
 	defer tick.Stop()
 	for {
 		n.mu.Lock()
-		leader, cluster, next := n.leader, n.cluster, n.next
+		leader, cluster, next, format := n.leader, n.cluster, n.next, n.format
 		n.mu.Unlock()
 		if err := s.Send(&nodev1.ClusterView{
 			ClusterId: cluster, Term: 1, LeaderId: leader, NodeId: n.id, Ready: cluster != "", Visible: next,
-			Topics: true, OffsetsArePositions: true,
+			Format: format, OffsetsArePositions: true,
 			Peers: append([]*nodev1.Peer{{Id: n.id, RpcAddr: n.addr, Voter: true}}, n.absentPeers...),
 		}); err != nil {
 			return err
@@ -121,8 +124,8 @@ func (n *node) Append(s grpc.BidiStreamingServer[nodev1.AppendRequest, nodev1.Ap
 	return l.Append(s)
 }
 
-// FetchStream sends the one record, and then responses without records.
-func (n *node) FetchStream(req *nodev1.FetchRequest, s grpc.ServerStreamingServer[nodev1.FetchResponse]) error {
+// FetchTopicStream sends the one record, and then responses without records.
+func (n *node) FetchTopicStream(req *nodev1.FetchRequest, s grpc.ServerStreamingServer[nodev1.FetchResponse]) error {
 	send := func(offset uint64, value []byte) error {
 		body, err := proto.Marshal(&logv1.Record{Value: value})
 		if err != nil {
@@ -154,10 +157,10 @@ func (n *node) FetchStream(req *nodev1.FetchRequest, s grpc.ServerStreamingServe
 	}
 }
 
-func (n *node) Offsets(context.Context, *nodev1.OffsetsRequest) (*nodev1.OffsetsResponse, error) {
+func (n *node) TopicOffsets(context.Context, *nodev1.OffsetsRequest) (*nodev1.OffsetsResponse, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return &nodev1.OffsetsResponse{Visible: n.next}, nil
+	return &nodev1.OffsetsResponse{Visible: n.next, Next: new(n.next), TopicId: record.DefaultTopicID}, nil
 }
 
 // handleUnknown handles all methods of the node's other services.

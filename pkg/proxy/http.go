@@ -29,10 +29,9 @@ func (p *Proxy) newHTTPAPI(tls *tlsconf.Source, m *metrics, reg prometheus.Regis
 		Nodes: func() []httpdoor.NodeHealth {
 			return healthOfNodes(p.control.Status().Peers, p.Status().Nodes, uint64(p.cfg.Consume.MaxLag))
 		},
-		Cluster:            func() string { return p.holder.Load().ClusterID },
-		HasWholeConditions: func() bool { return p.holder.Load().HasWholeConditions },
-		IsOwnHost:          func(name string) bool { return p.isOwnHost(tls, name) },
-		MaxHeaderBytes:     maxHeaderBytes, MaxMessageBytes: maxMessageBytes, HeaderTimeout: p.cfg.Limits.HandshakeTimeout,
+		Cluster:        func() string { return p.holder.Load().ClusterID },
+		IsOwnHost:      func(name string) bool { return p.isOwnHost(tls, name) },
+		MaxHeaderBytes: maxHeaderBytes, MaxMessageBytes: maxMessageBytes, HeaderTimeout: p.cfg.Limits.HandshakeTimeout,
 		MaxStreams: p.httpStreams(), Memory: p.bounds.memory, Logger: p.log.Named("http"), Registerer: reg,
 	})
 }

@@ -15,7 +15,6 @@ import (
 	"github.com/logd-io/logd/internal/base/net/netlimit"
 	"github.com/logd-io/logd/internal/proxy/auth/caller"
 	"github.com/logd-io/logd/internal/proxy/protocols/kafka"
-	"github.com/logd-io/logd/internal/proxy/routing/route"
 	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
@@ -56,18 +55,6 @@ func (p *Proxy) KafkaAddrs() (addrs []string) {
 		addrs = append(addrs, lis.Addr().String())
 	}
 	return addrs
-}
-
-// warnOfOldFormat tells the operator before any client tries, since clients blame their own settings for a closed connection.
-func (p *Proxy) warnOfOldFormat(ctx context.Context) error {
-	hasWarned := false
-	p.follow(ctx, func(t *route.Table) {
-		if t.LacksKafka && !hasWarned {
-			p.log.Warn("Kafka's clients cannot connect until the cluster has switched to format 4: upgrade all nodes, and run logd operator upgrade, with -data-dir for logd serve")
-		}
-		hasWarned = t.LacksKafka
-	})
-	return nil
 }
 
 // newKafka returns the server for Kafka's clients. If source is nil, it speaks plaintext.

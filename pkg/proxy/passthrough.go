@@ -25,8 +25,8 @@ var methodPattern = regexp.MustCompile(`^/([A-Za-z_][A-Za-z0-9_.]*)/[A-Za-z_][A-
 
 // managedMethods are the methods of node.v1 that pass. A node allows them only with the permission manage.
 var managedMethods = []string{
-	nodev1.Node_PlanBackup_FullMethodName, nodev1.Node_FetchBackup_FullMethodName, nodev1.Mirror_StartTopic_FullMethodName,
-	nodev1.Node_PlanBackupPages_FullMethodName, nodev1.Node_FetchBackupPages_FullMethodName,
+	nodev1.Node_PlanBackupPages_FullMethodName, nodev1.Node_FetchBackupPages_FullMethodName, nodev1.Mirror_StartTopic_FullMethodName,
+	nodev1.Node_FetchBackup_FullMethodName, // for the backup command of v0.5.0
 }
 
 // passthrough carries calls that the proxy does not know to the leader. Messages
@@ -97,7 +97,7 @@ func (p *passthrough) awaitLeader(ctx context.Context) (*route.Table, error) {
 	defer cancel()
 	for ; t.Leader == nil; t = p.holder.Load() {
 		// Waiting would only hide the cause behind NOT_SENT.
-		if err := relay.OtherCluster(t); err != nil {
+		if err := t.Refusal(); err != nil {
 			return nil, err
 		}
 		select {

@@ -73,9 +73,6 @@ func (p *Proxy) Run(ctx context.Context) error {
 		// The first clients would otherwise be refused, or be checked against stored keys that are withdrawn by now.
 		p.issuers.AwaitFirstFetch()
 	}
-	if p.kafkaListeners != nil {
-		watchers = append(watchers, start("format", p.warnOfOldFormat))
-	}
 	httpAPI := start("http", func(context.Context) error { return p.httpAPI.Run() })
 	listener := start("listener", func(context.Context) error { return p.server.Serve(p.limited(p.lis)) })
 	var kafkaListeners []part

@@ -66,7 +66,7 @@ type NodeStatus struct {
 	Problem  string           `json:"problem,omitempty"` // why it gets no request at all
 	Failure  string           `json:"failure,omitempty"` // why it is ejected
 
-	// Version and DiskFree are from the node's last view. Older nodes report neither.
+	// Version and DiskFree are from the node's last view.
 	Version  string  `json:"version,omitempty"`
 	DiskFree *uint64 `json:"disk_free_bytes,omitempty"`
 
@@ -86,9 +86,6 @@ type NodeStatus struct {
 	P99    *float64 `json:"p99_seconds"`
 	// CertificateEnds is when the node's last certificate expires.
 	CertificateEnds *time.Time `json:"certificate_ends,omitempty"`
-
-	// Deprecated: Use Next.
-	Visible *uint64 `json:"-"`
 }
 
 // Role returns what the proxy uses the node for: "leader", "follower" or "unused".
@@ -176,7 +173,6 @@ func (p *Proxy) Status() Status {
 			// With other topics, the position counts their records too, and is no offset.
 			if n.OnlyDefault {
 				node.Next = new(record.Offset(n.Position))
-				node.Visible = (*uint64)(node.Next)
 			}
 		}
 		if n.Leader && n.DiskLow && st.Write.OK {
@@ -219,8 +215,8 @@ func (p *Proxy) canWrite() Availability {
 		return Availability{Why: deniedPrefix + t.Denial}
 	case t.OtherID != "":
 		return Availability{Why: "no leader can be reached" + p.clusterRemark()}
-	case t.NeedsUpgrade:
-		return Availability{Why: "the cluster's data is in format 1; upgrade all nodes, and run logd operator upgrade"}
+	case t.TooOld != nil:
+		return Availability{Why: t.TooOld.Error()}
 	case leader == nil && held > 0:
 		return Availability{Why: fmt.Sprintf("no leader can be reached; %d produces are held", held)}
 	case leader == nil:
@@ -242,6 +238,8 @@ func (p *Proxy) canRead() Availability {
 		return Availability{Why: deniedPrefix + t.Denial}
 	case t.OtherID != "":
 		return Availability{Why: "no node can be read from" + p.clusterRemark()}
+	case t.TooOld != nil:
+		return Availability{Why: t.TooOld.Error()}
 	case shrunk != nil:
 		return Availability{Why: shrunk.Error()}
 	case t.Leader == nil && len(t.Followers) > 0:
@@ -359,6 +357,8 @@ func (p *Proxy) notReadyReason(t *route.Table) string {
 		return deniedPrefix + t.Denial
 	case t.OtherID != "": // calls fail, even while the proxy still dials the last leader
 		return "no node can be written to or read from" + p.clusterRemark()
+	case t.TooOld != nil:
+		return t.TooOld.Error()
 	case t.Leader != nil:
 		return ""
 	case len(t.Nodes) == 0:

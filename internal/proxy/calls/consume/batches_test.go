@@ -57,7 +57,7 @@ func TestBatchesOfACursorNeedItsOwnership(t *testing.T) {
 		s, err := w.p.Topics.ConsumeStream(w.ctx, &logv1.TopicConsumeRequest{Topic: "t", Cursor: "c", Exclusive: true, WithBatches: true})
 		require.NoError(t, err)
 		ownership := w.a.Next(new(nodev1.HoldCursorRequest))
-		require.NoError(t, ownership.SendMsg(&nodev1.HoldCursorResponse{TopicId: w.TopicID("t"), Epoch: 7, Offset: 1, Skipped: 1, RecordChecks: true}))
+		require.NoError(t, ownership.SendMsg(&nodev1.HoldCursorResponse{TopicId: w.TopicID("t"), Epoch: 7, Offset: 1, Skipped: 1}))
 		fetch := w.fetchAt(w.b, 1)
 		two := testutil.Batch([]byte{}, []byte{})
 		require.NoError(t, fetch.SendMsg(&nodev1.FetchResponse{Batches: []*nodev1.Batch{

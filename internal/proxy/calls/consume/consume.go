@@ -165,7 +165,7 @@ func (r *reader) readOne(ctx context.Context, offset record.Offset, position rec
 func (r *reader) readOneFrom(ctx context.Context, up route.Upstream, req *nodev1.FetchRequest, limit grpc.CallOption) (response, error) {
 	req.Linearizable = r.linearizable
 	var m relay.ReceivedMessage
-	if err := up.Conn().Invoke(ctx, r.topic.methods().fetch, req, &m, relay.NodeCodec(), limit); err != nil {
+	if err := up.Conn().Invoke(ctx, nodev1.Node_FetchTopic_FullMethodName, req, &m, relay.NodeCodec(), limit); err != nil {
 		next := nodePositionOf(err)
 		return response{seenPosition: next, nodePosition: next}, err
 	}

@@ -106,7 +106,7 @@ func (t *tail) takeDoneTokens(c *chunk) mem.Buffer {
 // markOf returns the mark that commits an offset of c.
 func (t *tail) markOf(c *chunk, offset record.Offset) record.Mark {
 	done := t.ownership.mark(offset + 1)
-	if appended := c.appendTime(offset); appended != 0 && t.ownership.granted.Load().hasChecks {
+	if appended := c.appendTime(offset); appended != 0 {
 		done.Epoch ^= record.CheckOf(appended)
 	}
 	return done

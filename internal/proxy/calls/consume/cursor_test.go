@@ -11,7 +11,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/logd-io/logd/internal/proxy/calls/relay"
 	"github.com/logd-io/logd/internal/proxy/protocols/forward/forwardtest"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/internal/wire/record"
@@ -54,8 +53,9 @@ func (s *cursorStream) grant(n *forwardtest.Node, offset, skipped uint64) *forwa
 	return call
 }
 
-func (s *cursorStream) token(next int) string {
-	m := record.Mark{Consumer: record.Consumer{Topic: s.topic, Name: "c"}, Epoch: 7, Offset: record.Offset(next)}
+// token returns the done token that commits the records below next, with a record check.
+func (s *cursorStream) token(next int, check uint64) string {
+	m := record.Mark{Consumer: record.Consumer{Topic: s.topic, Name: "c"}, Epoch: 7 ^ check, Offset: record.Offset(next)}
 	return m.Token()
 }
 
@@ -69,7 +69,12 @@ func (s *cursorStream) expect(skipped uint64, offsets ...int) {
 	for _, offset := range offsets {
 		resp := <-s.responses
 		require.Equal(s.t, fmt.Sprint("v", offset), string(resp.Record.Value))
-		require.Equal(s.t, s.token(offset+1), resp.Done)
+		// The fake's append time is the first offset of the record's batch.
+		tokens := []string{s.token(offset+1, 0)}
+		for first := 1; first <= offset; first++ {
+			tokens = append(tokens, s.token(offset+1, record.CheckOf(int64(first))))
+		}
+		require.Contains(s.t, tokens, resp.Done)
 		require.Equal(s.t, skipped, resp.Skipped)
 		skipped = 0
 	}
@@ -97,7 +102,7 @@ func TestCursorStreamContinuesWithoutALeader(t *testing.T) {
 
 			w.Lead("b")
 			s.grant(w.b, 3, 2)
-			require.Equal(t, s.token(3), s.lastRequest.Done)
+			require.Equal(t, s.token(3, 0), s.lastRequest.Done)
 			w.FillTopic(topic, 1)
 			s.expect(0, 6)
 		})
@@ -136,12 +141,11 @@ func TestExclusiveStreamDeliversOnlyWhileItOwnsTheCursor(t *testing.T) {
 	})
 }
 
-func TestTokensHaveRecordChecksOnceTheLeaderAsks(t *testing.T) {
+func TestTokensHaveRecordChecks(t *testing.T) {
 	withTopics(t, nil, func(t *testing.T, w *topicFixture) {
 		w.CreateTopic("t")
 		s := w.follow("t", false)
-		require.NoError(t, s.grant(w.a, 0, 0).SendMsg(&nodev1.HoldCursorResponse{RecordChecks: true}))
-		synctest.Wait()
+		s.grant(w.a, 0, 0)
 		for _, check := range []uint64{0, record.CheckOf(1), record.CheckOf(2)} { // the first batch has no append time
 			w.FillTopic("t", 1)
 			done, err := record.ParseToken("done", (<-s.responses).Done)
@@ -182,7 +186,6 @@ func TestCursorStreamEndsWithTheRightError(t *testing.T) {
 		"a revoked permission":     {func(s *cursorStream) { s.grant(s.a, 0, 0).End(denied) }, denied},
 		"a deleted topic":          {func(s *cursorStream) { s.grant(s.a, 0, 0); s.DeleteTopic("t"); s.FillTopic("t", 1) }, apierr.TopicNotFound{}},
 		"an overloaded leader":     {func(s *cursorStream) { s.a.Next(&s.lastRequest).End(busy) }, busy},
-		"a leader without topics":  {func(s *cursorStream) { s.a.Next(&s.lastRequest).End(status.Error(codes.Unimplemented, "")) }, relay.TooOld("a")},
 		"a drain":                  {func(s *cursorStream) { s.grant(s.a, 0, 0); s.p.Forwarder.Drain() }, apierr.Draining{}},
 		"a drain before the grant": {func(s *cursorStream) { s.a.Next(&s.lastRequest); s.p.Forwarder.Drain() }, apierr.Draining{}},
 		"the client leaves":        {func(s *cursorStream) { s.grant(s.a, 0, 0); s.leave() }, status.Error(codes.Canceled, "")},

@@ -14,7 +14,7 @@ import (
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
-var fetchDesc = grpc.StreamDesc{StreamName: "FetchStream", ServerStreams: true}
+var fetchDesc = grpc.StreamDesc{StreamName: "FetchTopicStream", ServerStreams: true}
 
 // fastFetchFactor multiplies Config.FetchBytes for fast readers. The reservation of a fetch covers that.
 const fastFetchFactor = 2

@@ -7,9 +7,11 @@ import (
 
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/logd-io/logd/internal/base/rpc/buffers"
 	"github.com/logd-io/logd/internal/wire/batched"
+	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
@@ -19,6 +21,18 @@ const maxFrameContents = 2 << 20
 
 // errBadFrame makes a fetch ask for plain records. The node then decodes its own copy, and repairs that if it is corrupt.
 var errBadFrame = errors.New("the proxy cannot use the node's compressed records")
+
+// The records in a node's messages stay encoded, so the proxy finds these fields itself.
+var (
+	compressedField       = fieldNumber(new(nodev1.Batch), "compressed")
+	endPositionField      = fieldNumber(new(nodev1.Batch), "end_position")
+	responsesField        = fieldNumber(new(nodev1.FetchResponse), "responses")
+	partitionRecordsField = fieldNumber(new(nodev1.FetchPartitionsResponse), "records")
+)
+
+func fieldNumber(m proto.Message, name protoreflect.Name) protowire.Number {
+	return m.ProtoReflect().Descriptor().Fields().ByName(name).Number()
+}
 
 // fetchedFrame has the fields of a node.v1.Batch whose records are compressed.
 type fetchedFrame struct {
@@ -52,7 +66,6 @@ func eachFetched(response []byte, fn func(record.Batch, fetchedFrame) error) err
 
 // frameOf returns the frame of an encoded node.v1.Batch that record.EachBatch has accepted.
 func frameOf(batch []byte) (f fetchedFrame) {
-	const compressedField, endPositionField = 6, 7
 	for len(batch) > 0 {
 		number, kind, tagSize := protowire.ConsumeTag(batch)
 		value := batch[tagSize:]

@@ -256,7 +256,7 @@ func TestAKafkaFetchLeavesAnAvoidedFollowerAtOnce(t *testing.T) {
 		defer running.Wait()
 		servedBy := "b"
 		running.Go(func() {
-			_, err := r.Forwarder.Reads.FetchPartitions(t.Context(), "local", &nodev1.FetchPartitionsRequest{WaitMs: 2000}, &servedBy)
+			_, err := r.Forwarder.Reads.FetchScattered(t.Context(), "local", &nodev1.FetchPartitionsRequest{WaitMs: 2000}, &servedBy)
 			assert.Equal(t, apierr.ReasonInvalid, apierr.ReasonOf(err))
 			assert.Equal(t, "c", servedBy)
 		})

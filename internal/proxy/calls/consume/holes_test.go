@@ -113,7 +113,7 @@ func TestACursorAvoidsNodesAndFeedsFromBeforeItsCleanOffset(t *testing.T) {
 		w.fetchAt(w.b, 0).send(0, 0, 1)
 		w.fetchAt(w.a, 0).send(9, 9, 3, 1).send(20, 10, 1)
 		resp := <-s.responses
-		require.Equal(t, []any{s.token(4), uint64(0)}, []any{resp.Done, resp.Skipped})
+		require.Equal(t, []any{s.token(4, 0), uint64(0)}, []any{resp.Done, resp.Skipped})
 		forwardtest.RequireReason(t, apierr.ReasonTombstonesMissed, <-s.end)
 	})
 }

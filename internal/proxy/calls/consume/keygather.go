@@ -7,8 +7,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/logd-io/logd/internal/proxy/calls/relay"
 	"github.com/logd-io/logd/internal/proxy/routing/route"
@@ -25,8 +23,6 @@ const (
 	maxGathered = 64
 	// maxGatheredRequest limits the copies of requests, for which no memory is reserved.
 	maxGatheredRequest = 1 << 10
-	// oldNodePause is how long a node without GatherKeys is not asked again. It may be upgraded meanwhile.
-	oldNodePause = time.Minute
 )
 
 // keyGatherer sends concurrent reads by key to a node together. It stands in for one attempt of each read, so retries and
@@ -36,16 +32,15 @@ type keyGatherer struct {
 	turns    keyTurns
 	inFlight atomic.Int64
 
-	mu       sync.Mutex
-	next     map[keyLane]*keyGroup // the reads that wait for the newest call of each busy lane; guarded by mu
-	oldUntil map[string]time.Time  // by the id of a node; guarded by mu
+	mu   sync.Mutex
+	next map[keyLane]*keyGroup // the reads that wait for the newest call of each busy lane; guarded by mu
 }
 
 // keyLane is what the reads of a call have in common.
 type keyLane struct{ node, principal string }
 
 func newKeyGatherer(r *relay.Relay) *keyGatherer {
-	return &keyGatherer{relay: r, turns: newKeyTurns(), next: make(map[keyLane]*keyGroup), oldUntil: make(map[string]time.Time)}
+	return &keyGatherer{relay: r, turns: newKeyTurns(), next: make(map[keyLane]*keyGroup)}
 }
 
 // nodeFor returns the node at which a new read can share a call. It returns nil if the table's policy is to choose.
@@ -65,7 +60,7 @@ func (k *keyGatherer) fetch(ctx context.Context, up route.Upstream, principal st
 	defer k.inFlight.Add(-1)
 	// A shared call belongs to no trace, and carries no large record.
 	needsOwnCall := k.relay.Span(ctx) != nil || largerecord.IsAllowance(limit)
-	if inFlight <= fewReads || needsOwnCall || len(req.GetRequest()) > maxGatheredRequest || k.isOld(up.ID()) {
+	if inFlight <= fewReads || needsOwnCall || len(req.GetRequest()) > maxGatheredRequest {
 		return alone()
 	}
 	read := newGatheredRead(ctx, req, limit)
@@ -74,12 +69,7 @@ func (k *keyGatherer) fetch(ctx context.Context, up route.Upstream, principal st
 		defer k.send(group)
 		return alone()
 	}
-	got, err := group.await(ctx, read)
-	if status.Code(err) == codes.Unimplemented {
-		k.noteOld(up.ID())
-		return alone()
-	}
-	return got, err
+	return group.await(ctx, read)
 }
 
 // join adds a read to the lane's next group. If the lane is idle, it returns an empty group, which the caller sends after its own call.
@@ -136,21 +126,4 @@ func (k *keyGatherer) start(group *keyGroup) {
 		defer sendFollowing()
 		group.call(k.relay.ForCluster(relay.ForPrincipal(ctx, group.lane.principal)), sendFollowing)
 	})
-}
-
-func (k *keyGatherer) isOld(node string) bool {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	until, ok := k.oldUntil[node]
-	if ok && time.Now().After(until) {
-		delete(k.oldUntil, node)
-		return false
-	}
-	return ok
-}
-
-func (k *keyGatherer) noteOld(node string) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.oldUntil[node] = time.Now().Add(oldNodePause)
 }

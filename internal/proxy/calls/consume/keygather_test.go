@@ -36,7 +36,6 @@ type echoNode struct {
 	nodev1.UnimplementedNodeServer
 	route.Upstream
 	conn          *grpc.ClientConn
-	isOld         atomic.Bool
 	groups, stuck atomic.Int64
 }
 
@@ -58,9 +57,6 @@ func (n *echoNode) FetchKey(ctx context.Context, req *nodev1.FetchKeyRequest) (*
 
 func (n *echoNode) GatherKeys(req *nodev1.GatherKeysRequest, s grpc.ServerStreamingServer[nodev1.GatherKeysResponse]) error {
 	n.groups.Add(1)
-	if n.isOld.Load() {
-		return n.UnimplementedNodeServer.GatherKeys(req, s)
-	}
 	time.Sleep(echoTime)
 	resp := new(nodev1.GatherKeysResponse)
 	isSlow := false
@@ -222,20 +218,4 @@ func TestAnInvalidResultIsNoAbsentKey(t *testing.T) {
 			require.ErrorIs(t, bad.err, errNoResult, fault)
 		})
 	}
-}
-
-func TestAnOlderNodeGetsSingleReadsUntilItsUpgrade(t *testing.T) {
-	withGatherer(t, func(t *testing.T, r gatherRig) {
-		r.node.isOld.Store(true)
-		for range 2 {
-			r.crowd()
-			r.requireEcho(r.read("ann", "k", time.Second), "ann k", maxGatherWait+echoTime)
-			require.EqualValues(t, 1, r.node.groups.Load())
-		}
-		r.node.isOld.Store(false)
-		time.Sleep(oldNodePause)
-		r.crowd()
-		r.requireEcho(r.read("ann", "k", time.Second), "ann k", maxGatherWait+echoTime)
-		require.EqualValues(t, 2, r.node.groups.Load())
-	})
 }

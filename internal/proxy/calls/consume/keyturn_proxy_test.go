@@ -55,6 +55,19 @@ func (f *keyFollower) FetchKey(ctx context.Context, _ *nodev1.FetchKeyRequest) (
 	return new(nodev1.FetchKeyResponse), wait.Sleep(ctx, time.Millisecond)
 }
 
+func (f *keyFollower) GatherKeys(req *nodev1.GatherKeysRequest, s grpc.ServerStreamingServer[nodev1.GatherKeysResponse]) error {
+	f.reads.Add(int64(len(req.Reads) - 1)) // FetchKey counts one
+	fetched, err := f.FetchKey(s.Context(), nil)
+	if err != nil {
+		return err
+	}
+	resp := new(nodev1.GatherKeysResponse)
+	for i := range req.Reads {
+		resp.Results = append(resp.Results, &nodev1.GatheredResult{Index: uint32(i), Fetched: fetched})
+	}
+	return s.Send(resp)
+}
+
 func TestConcurrentReadsByKeyGoToOneFollowerAtATime(t *testing.T) {
 	withHedges(t, "and hedges hide it if it freezes", func(t *testing.T, r *hedgeRig) {
 		const reads, rounds = 20, 40

@@ -40,7 +40,7 @@ func (r *reader) follow(ctx context.Context, up route.Upstream, home *homeNode, 
 		}
 		return err
 	}
-	cs, err := up.Conn().NewStream(svc.relay.ForCluster(ctx), &fetchDesc, r.topic.methods().stream, relay.NodeCodec(), limit)
+	cs, err := up.Conn().NewStream(svc.relay.ForCluster(ctx), &fetchDesc, nodev1.Node_FetchTopicStream_FullMethodName, relay.NodeCodec(), limit)
 	if err != nil {
 		return causeOf(err)
 	}

@@ -80,11 +80,11 @@ func (svc *Service) Extent(ctx context.Context, principal string, position recor
 // there is none, it asks a follower that has reached position.
 func (r *reader) offsets(ctx context.Context, position record.Position, unixNano *int64) (*logv1.TopicOffsetsResponse, record.Position, error) {
 	r.leaderOnly = r.table.Leader != nil
-	req := &nodev1.OffsetsRequest{Topic: r.topic.name, Time: unixNano, Positions: true}
+	req := &nodev1.OffsetsRequest{Topic: r.topic.String(), Time: unixNano}
 	var got nodev1.OffsetsResponse
 	err := r.tryNodes(ctx, func(ctx context.Context, up route.Upstream, isLeader bool) error {
 		r.leaderOnly = false // if this node fails, a follower may know enough
-		if err := up.Conn().Invoke(ctx, r.topic.methods().offsets, req, &got, grpc.StaticMethod()); err != nil {
+		if err := up.Conn().Invoke(ctx, nodev1.Node_TopicOffsets_FullMethodName, req, &got, grpc.StaticMethod()); err != nil {
 			return err
 		}
 		// Offsets from below the session's position would show the client an older log (X28).
@@ -103,11 +103,5 @@ func (r *reader) offsets(ctx context.Context, position record.Position, unixNano
 		return nil, 0, err
 	}
 	resp := &logv1.TopicOffsetsResponse{Lowest: got.GetLowest(), Next: got.GetNext(), AtTime: got.AtTime, TopicId: got.GetTopicId(), Stable: got.Stable}
-	if got.Next == nil {
-		resp.Next = got.GetVisible() // a node omits Next if it equals Visible
-	}
-	if !r.topic.isNamed() {
-		resp.TopicId = record.DefaultTopicID
-	}
 	return resp, record.Position(got.GetVisible()), nil
 }

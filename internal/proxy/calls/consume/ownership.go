@@ -31,9 +31,8 @@ type ownership struct {
 
 // grant is an open HoldCursor stream to which a leader has responded.
 type grant struct {
-	node      string
-	callCtx   context.Context //nolint:containedctx // ends with the call
-	hasChecks bool            // tokens carry record checks
+	node    string
+	callCtx context.Context //nolint:containedctx // ends with the call
 }
 
 // keep blocks until ctx ends or a leader refuses the ownership, and returns the error for the client.
@@ -74,7 +73,7 @@ func (own *ownership) keepAt(ctx context.Context, node string, conn grpc.ClientC
 		if own.start == nil {
 			own.start = resp
 		}
-		own.granted.Store(&grant{node, ctx, resp.GetRecordChecks()})
+		own.granted.Store(&grant{node, ctx})
 		wait.Wake(own.grantChanged)
 	}
 }

@@ -125,7 +125,7 @@ func (s *ScatteredPartitions) decode(partitions int) error {
 	prefix := make([]byte, 2*binary.MaxVarintLen64)
 	prefix = prefix[:s.message.CopyTo(prefix)]
 	num, typ, tagSize := protowire.ConsumeTag(prefix)
-	if num != 1 || typ != protowire.BytesType {
+	if num != partitionRecordsField || typ != protowire.BytesType {
 		return record.ErrMalformedFetch
 	}
 	size, lengthSize := protowire.ConsumeVarint(prefix[tagSize:])

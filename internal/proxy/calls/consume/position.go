@@ -63,7 +63,7 @@ func (svc *Service) learnShared(t topic, principal string) {
 // unreachablePosition is a position beyond every record there can be.
 const unreachablePosition = record.Position(math.MaxUint64)
 
-// askPosition asks the leader for its position. It cannot use the Offsets call, which a deposed leader serves too, as
+// askPosition asks the leader for its position. It cannot use TopicOffsets, which a deposed leader serves too, as
 // does a node that has just started and not caught up. Instead it requests an unreachable position: a node refuses that
 // with POSITION_UNKNOWN only after it has confirmed that it leads. The request names topic t, since the principal may
 // have no right on any other topic.
@@ -80,7 +80,7 @@ func (svc *Service) askPosition(ctx context.Context, t topic) (next record.Posit
 // leaderPosition returns the given node's position if that node leads and its log has not reached the requested
 // position. Otherwise it returns an error.
 func (r *reader) leaderPosition(ctx context.Context, up route.Upstream, position record.Position) (next record.Position, err error) {
-	err = up.Conn().Invoke(ctx, r.topic.methods().fetch, r.topic.request(0, position, time.Millisecond), new(nodev1.FetchResponse), grpc.StaticMethod())
+	err = up.Conn().Invoke(ctx, nodev1.Node_FetchTopic_FullMethodName, r.topic.request(0, position, time.Millisecond), new(nodev1.FetchResponse), grpc.StaticMethod())
 	switch {
 	case err == nil:
 		return 0, apierr.Behind{} // the node does not lead, or the log has reached position
@@ -90,11 +90,10 @@ func (r *reader) leaderPosition(ctx context.Context, up route.Upstream, position
 	return nodePositionOf(err), nil
 }
 
-// nodePositionOf returns the position of the node that returned err, or 0 if err does not say. In a
-// cluster without topics, OUT_OF_RANGE has only the next offset, which is the same number.
+// nodePositionOf returns the position of the node that returned err, or 0 if err does not say.
 func nodePositionOf(err error) record.Position {
 	info, _ := apierr.From(err)
-	for _, key := range []string{apierr.KeyVisible, apierr.KeyPosition, apierr.KeyNext} {
+	for _, key := range []string{apierr.KeyVisible, apierr.KeyPosition} {
 		if n, ok := info.Uint(key); ok {
 			return record.Position(n)
 		}

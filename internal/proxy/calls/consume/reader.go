@@ -97,7 +97,7 @@ func (r *reader) next() (up route.Upstream, isLeader bool, err error) {
 
 // backOff waits for a newer table or a pause. After it all nodes may be tried again.
 func (r *reader) backOff(ctx context.Context) error {
-	if err := relay.OtherCluster(r.table); err != nil {
+	if err := r.table.Refusal(); err != nil {
 		return err
 	}
 	r.rounds++
@@ -128,7 +128,7 @@ func (r *reader) backOff(ctx context.Context) error {
 func (r *reader) reload() { r.table = r.svc.relay.Tables.Load() }
 
 // hasToLeave returns whether a fetch must leave the given node, because the newest table lacks that node and offers
-// another. It also returns true if only nodes of another cluster respond. It is called for every message, and is cheap
+// another. It also returns true if the table refuses every call. It is called for every message, and is cheap
 // while the table stays the same.
 func (r *reader) hasToLeave(up route.Upstream) bool {
 	t := r.svc.relay.Tables.Load()
@@ -136,7 +136,7 @@ func (r *reader) hasToLeave(up route.Upstream) bool {
 		return false
 	}
 	r.table = t
-	if t.OtherID != "" {
+	if t.Refusal() != nil {
 		return true
 	}
 	isCurrent := func(id string) bool { return id == up.ID() }
@@ -234,15 +234,14 @@ func (r *reader) attempt(ctx context.Context, up route.Upstream, isLeader bool, 
 	return err
 }
 
-// finalError returns the error of a read to which no node has responded in time. It prefers the error that the nodes
-// belong to another cluster, then a node's last error if that is from apierr. Otherwise the error says what was
-// missing.
+// finalError returns the error of a read to which no node has responded in time. It prefers the table's refusal, then
+// a node's last error if that is from apierr. Otherwise the error says what was missing.
 func (r *reader) finalError(err, lastErr error) error {
 	if errors.Is(err, context.Canceled) {
 		return status.FromContextError(err).Err()
 	}
-	if apierr.ReasonOf(err) == apierr.ReasonOtherCluster {
-		return err
+	if refusal := r.table.Refusal(); refusal != nil {
+		return refusal
 	}
 	// A proxy's client has no use for the leader's name, and DRAINING would tell it that the
 	// proxy stops.

@@ -63,20 +63,10 @@ func (t topic) isEmptyLog(err error) bool {
 	return t.implied && apierr.ReasonOf(err) == apierr.ReasonTopicNotFound
 }
 
-// nodeMethods are the full names of the methods of node.v1 that read a topic.
-type nodeMethods struct{ fetch, stream, offsets string }
-
-func (t topic) methods() nodeMethods {
-	if t.isNamed() {
-		return nodeMethods{nodev1.Node_FetchTopic_FullMethodName, nodev1.Node_FetchTopicStream_FullMethodName, nodev1.Node_TopicOffsets_FullMethodName}
-	}
-	return nodeMethods{nodev1.Node_Fetch_FullMethodName, nodev1.Node_FetchStream_FullMethodName, nodev1.Node_Offsets_FullMethodName}
-}
-
 // request returns the request for the batch at offset, to a node that has reached position.
 func (t topic) request(offset record.Offset, position record.Position, wait time.Duration) *nodev1.FetchRequest {
 	return &nodev1.FetchRequest{
-		Topic: t.name, TopicId: t.id, Offset: uint64(offset), MinPosition: uint64(position), Positions: true, WithHoles: true,
+		Topic: t.String(), TopicId: t.id, Offset: uint64(offset), MinPosition: uint64(position), WithHoles: true,
 		MaxBytes: 1, WaitMs: uint32(wait.Milliseconds()),
 	}
 }

@@ -218,22 +218,6 @@ func TestStreamOfATopicWaitsForNodes(t *testing.T) {
 	})
 }
 
-func TestNodesWithoutTopics(t *testing.T) {
-	withTopics(t, nil, func(t *testing.T, w *topicFixture) {
-		w.b.Set(func() { w.b.NoTopics = true })
-		w.a.Set(func() { w.a.NoTopics = true })
-		for _, err := range []error{
-			w.read("other", 0), errOf(w.tail("other", 0).Recv()),
-			errOf(w.p.Topics.GetOffsets(w.ctx, &logv1.TopicOffsetsRequest{Topic: "other"})),
-		} {
-			require.Equal(t, codes.Unimplemented, status.Code(err))
-			require.ErrorContains(t, err, "too old for this call; upgrade all nodes")
-		}
-		_, failed := w.p.Hints.All()
-		require.Empty(t, failed)
-	})
-}
-
 func withListenerTopic(topic string) func(*forward.Config) {
 	return func(c *forward.Config) { c.Relay.Topic = topic }
 }

@@ -50,23 +50,15 @@ func isBeyondEnd(err error) bool {
 	return errors.As(err, &outside) && outside.Next < outside.Offset
 }
 
-// refusal converts a node's error, whose verdict is returnToClient, to the error for the client.
-func (r *reader) refusal(up route.Upstream, err error) error {
-	if status.Code(err) == codes.Unimplemented {
-		return relay.TooOld(up.ID())
-	}
-	return relay.Refusal(err)
-}
-
 // prepareRetry prepares the next attempt after the given node has returned err. If no other node would respond
 // differently, it returns the error for the client.
 func (r *reader) prepareRetry(up route.Upstream, isLeader bool, err error) error {
 	if r.isLost(up.ID(), err) {
-		return r.refusal(up, err)
+		return relay.Refusal(err)
 	}
 	switch r.classify(up, isLeader, err) {
 	case returnToClient:
-		return r.refusal(up, err)
+		return relay.Refusal(err)
 	case askLeader:
 		r.leaderOnly = true
 	}

@@ -57,10 +57,8 @@ func (t *tail) relayWhole(ctx context.Context, svc *Service, key hubKey, all *lo
 	} else if err := idle.Require(idleFeedBytes); err != nil {
 		return err
 	}
-	// "default" has no name in the proxy, but only the method for named topics reads all partitions.
-	source := topic{name: key.topic.String(), id: key.topic.id}
 	f := &wholeFetch{
-		reader: svc.reader(source, key.routing), account: account, request: request,
+		reader: svc.reader(key.topic, key.routing), account: account, request: request,
 		minPosition: max(t.startPosition, t.seenPosition), parts: make(chan wholePart),
 	}
 	fetchCtx, stop := context.WithCancel(relay.ForPrincipal(ctx, key.principal))
@@ -132,11 +130,7 @@ type wholeFetch struct {
 	err   error // why parts was closed
 }
 
-// Reasons for a wholeFetch to end.
-var (
-	errRangeComplete = errors.New("the range is complete")
-	errOnePartition  = errors.New("the node does not know streams of all partitions")
-)
+var errRangeComplete = errors.New("the range is complete")
 
 // run fetches until the range is complete, ctx ends or an error is final.
 func (f *wholeFetch) run(ctx context.Context) {
@@ -180,10 +174,8 @@ func (f *wholeFetch) goOnAfter(ctx context.Context, up route.Upstream, isLeader 
 		return nil
 	case errors.Is(err, errRangeComplete):
 		return err
-	case errors.Is(err, errOnePartition):
-		return relay.TooOld(up.ID())
 	case errors.Is(err, record.ErrMalformedFetch):
-		f.svc.relay.Logger.Error("a node sent an invalid response to a fetch", "topic", f.topic.name, "node", up.ID())
+		f.svc.relay.Logger.Error("a node sent an invalid response to a fetch", "topic", f.topic.String(), "node", up.ID())
 	case errors.Is(err, errStalled):
 		f.svc.metrics.stalls.Inc()
 	}
@@ -267,10 +259,9 @@ func (f *wholeFetch) handOver(ctx context.Context, part wholePart) error {
 
 // decodeWhole parses a node's message. The client's responses are its first field, and the account pays for their copy.
 func decodeWhole(account *membudget.Account, message []byte) (*nodev1.FetchResponse, burst.Messages, error) {
-	const responsesField = 8
 	field, kind, tagSize := protowire.ConsumeTag(message)
 	if field != responsesField || kind != protowire.BytesType {
-		return nil, burst.Messages{}, errOnePartition
+		return nil, burst.Messages{}, record.ErrMalformedFetch
 	}
 	resp := new(nodev1.FetchResponse)
 	responses, size := protowire.ConsumeBytes(message[tagSize:])

@@ -14,7 +14,7 @@ import (
 // wholeMessage returns a node's message with that many empty responses.
 func wholeMessage(t testing.TB, count int, bookmark string) []byte {
 	const prefixBytes = 5
-	message := protowire.AppendTag(nil, 8, protowire.BytesType)
+	message := protowire.AppendTag(nil, responsesField, protowire.BytesType)
 	message = protowire.AppendBytes(message, make([]byte, count*prefixBytes))
 	rest, err := proto.Marshal(&nodev1.FetchResponse{Bookmark: bookmark})
 	require.NoError(t, err)

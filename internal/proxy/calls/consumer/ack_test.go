@@ -8,7 +8,6 @@ import (
 	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
@@ -103,9 +102,9 @@ func TestAnAckKeepsItsWorkerNameAtANewLeader(t *testing.T) {
 		w.Lead("b")
 		again := nextFinish(t, w.b, "a")
 		require.Equal(t, hanging.acks[0].Worker, again.acks[0].Worker)
-		again.End(status.Error(codes.Unimplemented, ""))
+		again.End(apierr.PermissionDenied{Why: "node b refuses"})
 		_, err := end()
-		require.ErrorContains(t, err, "node b runs a version of logd that is too old")
+		require.ErrorContains(t, err, "node b refuses")
 		<-hanging.Context().Done()
 	})
 }

@@ -5,13 +5,9 @@ package consumer
 import (
 	"context"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"github.com/logd-io/logd/internal/proxy/calls/leader"
 	"github.com/logd-io/logd/internal/proxy/calls/relay"
 	"github.com/logd-io/logd/internal/proxy/calls/session"
-	"github.com/logd-io/logd/internal/wire/apiconf"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 
@@ -43,11 +39,7 @@ func (svc *Service) RewindCursor(ctx context.Context, req *logv1.RewindCursorReq
 
 // ListCursors returns the leader's list.
 func (svc *Service) ListCursors(ctx context.Context, req *logv1.ListConsumersRequest, servedBy *string) (*logv1.ListCursorsResponse, error) {
-	page, err := leader.Invoke[logv1.ListCursorsResponse](ctx, svc.call(leader.Read, servedBy), logv1.Topics_ListCursors_FullMethodName, req)
-	if err != nil {
-		return nil, err
-	}
-	return page, leader.CheckSearch(*servedBy, req.GetContains(), page.GetCursors(), (*logv1.Cursor).GetTopic)
+	return leader.Invoke[logv1.ListCursorsResponse](ctx, svc.call(leader.Read, servedBy), logv1.Topics_ListCursors_FullMethodName, req)
 }
 
 // ListCursorsAs returns the leader's list for principal.
@@ -62,23 +54,12 @@ func (svc *Service) DeleteCursor(ctx context.Context, req *logv1.DeleteCursorReq
 
 // SetQueue returns the new or changed queue.
 func (svc *Service) SetQueue(ctx context.Context, req *logv1.SetQueueRequest, servedBy *string) (*logv1.Queue, error) {
-	q, err := apiconf.SetQueue(req, func(req *logv1.SetQueueRequest) (*logv1.Queue, error) {
-		return leader.Invoke[logv1.Queue](ctx, svc.call(leader.Repeatable, servedBy), logv1.Topics_SetQueue_FullMethodName, req)
-	})
-	if s := req.GetSettings(); err == nil && q.GetJobs() == nil && max(s.GetBackoffMs(), s.GetMaxBackoffMs(), uint64(s.GetMaxBlocked()), s.GetDeadAgeMs()) > 0 {
-		return nil, status.Errorf(codes.Unimplemented, "the leader %s runs a version of logd without backoff, max_backoff, max_blocked and dead_age, "+
-			"and has applied only the other settings; upgrade all nodes first", *servedBy)
-	}
-	return q, err
+	return leader.Invoke[logv1.Queue](ctx, svc.call(leader.Repeatable, servedBy), logv1.Topics_SetQueue_FullMethodName, req)
 }
 
 // ListQueues returns the leader's list.
 func (svc *Service) ListQueues(ctx context.Context, req *logv1.ListConsumersRequest, servedBy *string) (*logv1.ListQueuesResponse, error) {
-	page, err := leader.Invoke[logv1.ListQueuesResponse](ctx, svc.call(leader.Read, servedBy), logv1.Topics_ListQueues_FullMethodName, req)
-	if err != nil {
-		return nil, err
-	}
-	return page, leader.CheckSearch(*servedBy, req.GetContains(), page.GetQueues(), (*logv1.Queue).GetTopic)
+	return leader.Invoke[logv1.ListQueuesResponse](ctx, svc.call(leader.Read, servedBy), logv1.Topics_ListQueues_FullMethodName, req)
 }
 
 // ListQueuesAs returns the leader's list for principal.

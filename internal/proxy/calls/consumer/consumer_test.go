@@ -9,15 +9,12 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/logd-io/logd/internal/base/limits/membudget"
 	"github.com/logd-io/logd/internal/base/limits/throttle"
-	"github.com/logd-io/logd/internal/proxy/calls/relay"
 	"github.com/logd-io/logd/internal/proxy/protocols/forward"
 	"github.com/logd-io/logd/internal/proxy/protocols/forward/forwardtest"
 	"github.com/logd-io/logd/internal/testutil"
@@ -204,10 +201,6 @@ func TestRefusalsReachTheClient(t *testing.T) {
 		w.a.Next(&w.lastRequest).End(apierr.Invalid{Field: "wait_ms"})
 		require.EqualValues(t, 300_001, w.lastRequest.WaitMs)
 		forwardtest.RequireReason(t, apierr.ReasonInvalid, end())
-
-		_, end = w.receive(1000)
-		w.a.Next(&w.lastRequest).End(status.Error(codes.Unimplemented, ""))
-		require.ErrorIs(t, end(), relay.TooOld("a"))
 	})
 }
 
@@ -291,15 +284,5 @@ func TestOnlyALargeResponseWaitsForMemory(t *testing.T) {
 		require.Equal(t, worker, w.lastRequest.GetWorker(), "so the leader sends the same records")
 		require.Zero(t, w.lastRequest.GetWaitMs())
 		require.NoError(t, end())
-	})
-}
-
-func TestASettingThatAnOlderLeaderIgnoresIsAnError(t *testing.T) {
-	withFixture(t, nil, func(t *testing.T, w *fixture) {
-		for backoff, want := range map[uint64]codes.Code{0: codes.OK, 1000: codes.Unimplemented} {
-			end := w.start("SetQueue", &logv1.SetQueueRequest{Settings: &logv1.QueueSettings{BackoffMs: &backoff}}, new(logv1.Queue))
-			w.a.Next(new(emptypb.Empty)).Answer(new(logv1.Queue), 0)
-			require.Equal(t, want, status.Code(end()))
-		}
 	})
 }

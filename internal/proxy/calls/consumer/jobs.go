@@ -3,8 +3,6 @@ package consumer
 import (
 	"context"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/logd-io/logd/internal/proxy/calls/leader"
@@ -66,9 +64,5 @@ func (svc *Service) RewindQueue(ctx context.Context, req *logv1.RewindQueueReque
 
 // GetJobOffsets handles Jobs.GetOffsets.
 func (svc *Service) GetJobOffsets(ctx context.Context, req *logv1.TopicOffsetsRequest, servedBy *string) (*logv1.TopicOffsetsResponse, error) {
-	resp, err := leader.Invoke[logv1.TopicOffsetsResponse](ctx, svc.call(leader.Read, servedBy), logv1.Jobs_GetOffsets_FullMethodName, req)
-	if status.Code(err) == codes.Unimplemented { // the leader may have the rest of the service
-		return nil, status.Errorf(codes.Unimplemented, "the leader %s runs a version of logd without Jobs.GetOffsets; upgrade all nodes first", *servedBy)
-	}
-	return resp, err
+	return leader.Invoke[logv1.TopicOffsetsResponse](ctx, svc.call(leader.Read, servedBy), logv1.Jobs_GetOffsets_FullMethodName, req)
 }

@@ -38,8 +38,6 @@ type Call struct {
 	NoHoldTimeout bool
 	// AwaitsRate makes the call wait while the leader refuses it for a rate.
 	AwaitsRate bool
-	// Deprecated: NeedsJobs has no effect.
-	NeedsJobs bool
 
 	outcomeUnknown bool
 	corruptSince   time.Time // start of the first attempt that met corrupt data
@@ -105,7 +103,10 @@ func (c *Call) Repeat(ctx context.Context, principal string, try Attempt) error 
 	since := time.Now() // start of the wait for a leader
 	for round := 1; ctx.Err() == nil; round++ {
 		table := c.Relay.Tables.Load()
-		if err := relay.OtherCluster(table); err != nil {
+		if err := table.Refusal(); err != nil {
+			if c.outcomeUnknown {
+				break // the refusal would tell the client that nothing has changed
+			}
 			return err
 		}
 		if table.Leader != nil {
@@ -187,8 +188,6 @@ func (c *Call) refusal(leader route.Upstream, err error) error {
 	case errors.Is(err, ErrAgain):
 	case info.Reason == apierr.ReasonNotLeader:
 		_ = c.Relay.ReportNotLeader(leader.ID(), info) // the routing table supplies the next leader
-	case info.Code == codes.Unimplemented:
-		return relay.TooOld(leader.ID())
 	case !isAPIError && info.Code == codes.Unavailable:
 		c.Relay.Hints.Failed(leader.ID(), err)
 	case info.Reason == apierr.ReasonOutcomeUnknown && info.Metadata[apierr.KeyTopic] != "":

@@ -34,11 +34,7 @@ func (svc *Service) call(kind leader.Kind, servedBy *string) leader.Call {
 
 // ListTopics returns the leader's list.
 func (svc *Service) ListTopics(ctx context.Context, req *logv1.ListTopicsRequest, servedBy *string) (*logv1.ListTopicsResponse, error) {
-	page, err := leader.Invoke[logv1.ListTopicsResponse](ctx, svc.call(leader.Read, servedBy), logv1.Topics_ListTopics_FullMethodName, req)
-	if err != nil {
-		return nil, err
-	}
-	return page, leader.CheckSearch(*servedBy, req.GetContains(), page.GetTopics(), (*logv1.Topic).GetName)
+	return leader.Invoke[logv1.ListTopicsResponse](ctx, svc.call(leader.Read, servedBy), logv1.Topics_ListTopics_FullMethodName, req)
 }
 
 // ListAs returns the leader's list for principal.
@@ -52,34 +48,22 @@ func (svc *Service) CreateTopic(ctx context.Context, req *logv1.CreateTopicReque
 	if err != nil {
 		return nil, err
 	}
-	if err := apiconf.CheckSupported(req.GetTopic(), req, svc.sender(ctx, servedBy)); err != nil {
-		return nil, err
-	}
 	var topic *logv1.Topic
 	c := svc.call(leader.Repeatable, servedBy)
 	err = c.Run(ctx, principal, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
 		topic, err = create(ctx, logv1.NewTopicsClient(conn), req, c.IsOutcomeUnknown())
 		return err
 	})
-	if err != nil {
-		return nil, err
-	}
-	return apiconf.Applied(req, topic)
+	return topic, err
 }
 
 // SetTopic returns the changed topic, or a preview.
 func (svc *Service) SetTopic(ctx context.Context, req *logv1.SetTopicRequest, servedBy *string) (*logv1.Topic, error) {
-	return apiconf.SetTopic(req, svc.sender(ctx, servedBy))
-}
-
-func (svc *Service) sender(ctx context.Context, servedBy *string) apiconf.Sender {
-	return func(req *logv1.SetTopicRequest) (*logv1.Topic, error) {
-		c := svc.call(leader.Once, servedBy)
-		if apiconf.IsPreview(req) {
-			c.Kind = leader.Repeatable
-		}
-		return leader.Invoke[logv1.Topic](ctx, c, logv1.Topics_SetTopic_FullMethodName, req)
+	c := svc.call(leader.Once, servedBy)
+	if req.GetPreview() != nil { // it changes nothing
+		c.Kind = leader.Repeatable
 	}
+	return leader.Invoke[logv1.Topic](ctx, c, logv1.Topics_SetTopic_FullMethodName, req)
 }
 
 // TrimTopic returns the trimmed topic.

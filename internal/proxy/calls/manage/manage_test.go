@@ -19,6 +19,7 @@ import (
 	"github.com/logd-io/logd/internal/proxy/protocols/forward/forwardtest"
 	"github.com/logd-io/logd/internal/proxy/routing/route"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/wire/protocol"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 )
@@ -106,7 +107,6 @@ func TestResponsesOfTheLeader(t *testing.T) {
 	}{
 		"a list is repeated":                  {"list", []any{cut, apierr.Behind{}, list()}, nil},
 		"a leader repairs its data":           {"list", []any{damaged, damaged, list()}, nil},
-		"a leader without topics":             {"list", []any{status.Error(codes.Unimplemented, "")}, relay.TooOld("a")},
 		"a topic that exists":                 {"create", []any{apierr.NotLeader{}, exists}, exists},
 		"a repeat finds its own topic":        {"create", []any{unknown, busy, exists, cut, exists, list(empty)}, nil},
 		"a repeat finds a topic with records": {"create", []any{cut, exists, list(&logv1.Topic{Name: "t", Next: 1})}, exists},
@@ -175,11 +175,14 @@ func TestCallsWithoutALeader(t *testing.T) {
 	})
 }
 
-func TestASearchThatAnOlderLeaderIgnoresIsRefused(t *testing.T) {
-	w, page := newFixture(t), &logv1.ListTopicsResponse{Topics: []*logv1.Topic{{Name: "audit"}, {Name: "orders"}}}
-	for contains, want := range map[string]codes.Code{"": codes.OK, "D": codes.OK, "ord": codes.Unimplemented} {
-		w.lead("old", page)
-		_, err := w.svc.ListTopics(t.Context(), &logv1.ListTopicsRequest{Contains: contains}, &w.servedBy)
-		require.Equal(t, want, status.Code(err), contains)
+func TestTheRefusalOfATableDoesNotReplaceAnUnknownOutcome(t *testing.T) {
+	for _, refusing := range []route.Spec{{ClusterID: "c", OtherID: "d"}, {ClusterID: "c", TooOld: protocol.TooOld("a")}} {
+		testutil.Bubble(t, func(t *testing.T) {
+			w := newFixture(t)
+			w.lead("a", slices.Repeat([]any{forwardtest.ErrCut}, 1000)...)
+			time.AfterFunc(time.Second, func() { w.Publish(route.New(refusing)) })
+			forwardtest.RequireReason(t, apierr.ReasonOutcomeUnknown, w.call(t.Context(), "create"))
+			require.ErrorIs(t, w.call(t.Context(), "create"), w.Load().Refusal())
+		})
 	}
 }

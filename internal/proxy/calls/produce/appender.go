@@ -63,7 +63,7 @@ func newAppender(svc *Service, k appenderKey) *appender {
 	return &appender{
 		svc: svc, appenderKey: k, producer: newProducer(), recordGrowth: record.Overhead + record.WriterBytes(k.principal),
 		clients: make(map[net.Addr]*client), sweepAt: minSweepClients,
-		batchSize:  ramp.Size{Min: svc.cfg.BatchBytes, Target: batchTime},
+		batchSize:  ramp.Size{Min: svc.cfg.BatchBytes, Max: svc.cfg.BatchBytes * batchGrowth, Target: batchTime},
 		wakeSender: make(chan struct{}, 1), wakeRun: make(chan struct{}, 1),
 	}
 }
@@ -107,7 +107,7 @@ func (a *appender) push(o *op, from net.Addr) (*appendStream, error) {
 		// An earlier record of the stream was not appended. This one would leave a gap in the client's records (X14).
 		return nil, apierr.NotSent{}
 	}
-	if err := clusterRefusal(a.svc.relay.Tables.Load()); err != nil {
+	if err := a.svc.relay.Tables.Load().Refusal(); err != nil {
 		return nil, err
 	}
 	if err := a.checkSize(o); err != nil {

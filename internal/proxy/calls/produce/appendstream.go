@@ -20,7 +20,7 @@ var appendDesc = grpc.StreamDesc{StreamName: "Append", ClientStreams: true, Serv
 
 var appendMethods = [...]string{
 	forRecords: nodev1.Node_Append_FullMethodName,
-	forKeys:    nodev1.Node_AppendKeys_FullMethodName,
+	forKeys:    nodev1.Node_Append_FullMethodName,
 	forKafka:   nodev1.Node_AppendKafka_FullMethodName,
 }
 

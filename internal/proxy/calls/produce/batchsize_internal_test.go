@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"google.golang.org/grpc/metadata"
 
 	"github.com/logd-io/logd/internal/testutil"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
@@ -33,11 +32,7 @@ func TestBatchesGrowOnlyWhileTheLeaderIsQuick(t *testing.T) {
 		}
 		const quick, slow = 20 * time.Millisecond, 4 * time.Second
 		a.noteHeader(nil)
-		for range 2 {
-			require.Equal(t, 255, roundTrip(quick), "with an older leader")
-		}
 		require.Equal(t, 255, roundTrip(slow))
-		a.noteHeader(metadata.Pairs(record.MetadataLargeBatches, "true"))
 		require.Equal(t, 255, roundTrip(quick))
 		require.Equal(t, 510, roundTrip(quick))
 		require.Greater(t, roundTrip(slow), 900)

@@ -4,8 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/logd-io/logd/internal/proxy/calls/relay"
-	"github.com/logd-io/logd/internal/proxy/routing/route"
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
@@ -14,7 +12,7 @@ import (
 const expireStep = 5 * time.Millisecond
 
 // expire ends the records that have waited too long for a leader, and all records if the cluster
-// takes none (see clusterRefusal). It returns when to look again, or 0 if nothing can expire now.
+// takes none (see route.Table.Refusal). It returns when to look again, or 0 if nothing can expire now.
 func (a *appender) expire(now int64) (next int64) {
 	var res results
 	a.mu.Lock()
@@ -26,7 +24,7 @@ func (a *appender) expire(now int64) (next int64) {
 		// The leader makes progress, so every queued record gets its turn.
 		return 0
 	}
-	isRefused := clusterRefusal(a.svc.relay.Tables.Load()) != nil
+	isRefused := a.svc.relay.Tables.Load().Refusal() != nil
 	hasExpired := func(o *op) bool {
 		if isRefused {
 			return true
@@ -112,22 +110,11 @@ func (a *appender) dropAbandoned() bool {
 // notSent returns the error for a record that was never sent, with the reason if it is
 // known. mu is held.
 func (a *appender) notSent() error {
-	if err := clusterRefusal(a.svc.relay.Tables.Load()); err != nil {
+	if err := a.svc.relay.Tables.Load().Refusal(); err != nil {
 		return err
 	}
 	if overloaded := a.overloaded; overloaded != nil {
 		return apierr.Overloaded{RetryAfter: pushback, Why: overloaded.Why, Limit: overloaded.Limit, IsDiskLow: overloaded.IsDiskLow}
 	}
 	return apierr.NotSent{Why: a.whyNotSent}
-}
-
-var errNeedsUpgrade = apierr.Precondition{Why: "the cluster's data is in format 1, and this proxy needs format 3; " +
-	"upgrade all nodes, and run logd operator upgrade"}
-
-// clusterRefusal returns the error of every produce, if waiting for a leader of t's cluster cannot help.
-func clusterRefusal(t *route.Table) error {
-	if t.NeedsUpgrade {
-		return errNeedsUpgrade
-	}
-	return relay.OtherCluster(t)
 }

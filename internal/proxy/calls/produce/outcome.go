@@ -6,9 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"github.com/logd-io/logd/internal/proxy/calls/relay"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/internal/wire/placement"
@@ -186,11 +183,7 @@ func (a *appender) settle(err error, servedBy string) verdict {
 	res := results{servedBy: servedBy}
 	a.mu.Lock()
 	v := verdictOf(err)
-	switch {
-	case status.Code(err) == codes.Unimplemented:
-		v = refusedPrincipal
-		err = relay.TooOld(servedBy)
-	case v == refusedContent && !a.hasHeader:
+	if v == refusedContent && !a.hasHeader {
 		// The node has refused the stream, not a batch. If the records stayed queued, streams would open without a pause.
 		v = refusedPrincipal
 	}

@@ -6,9 +6,9 @@ import (
 
 	"google.golang.org/grpc/mem"
 
-	"github.com/logd-io/logd/internal/wire/placement"
 	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/internal/wire/recorderr"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
@@ -68,7 +68,8 @@ func malformedField(err error) string {
 	return "record"
 }
 
-// response is an encoded ProduceResponse or ProduceBatchResponse. The arrays let a small one take one allocation.
+// response is an encoded ProduceResponse. With the arrays it takes one allocation, where the generated type and its encoding
+// would take several for each record.
 type response struct {
 	encoded mem.SliceBuffer
 	bytes   [record.MaxProduceResponse]byte
@@ -76,15 +77,17 @@ type response struct {
 }
 
 // responseOf returns the response for o, which is appended.
-func responseOf(o *op) *response {
-	r := new(response)
+func responseOf(o *op) any {
 	if o.group != nil {
-		r.encoded = record.AppendProduceBatchResponse(r.bytes[:0], o.offsets)
-		r.encoded = placement.AppendEncoded(r.encoded, o.placements)
-	} else {
-		r.encoded = record.AppendProduceResponse(r.bytes[:0], o.offset)
-		r.encoded = record.AppendProducedPartition(r.encoded, o.locations)
+		resp := &logv1.ProduceBatchResponse{Offsets: make([]uint64, len(o.offsets)), Duplicate: o.isKnownByID, Placements: o.placements}
+		for i, offset := range o.offsets {
+			resp.Offsets[i] = uint64(offset)
+		}
+		return resp
 	}
+	r := new(response)
+	r.encoded = record.AppendProduceResponse(r.bytes[:0], o.offset)
+	r.encoded = record.AppendProducedPartition(r.encoded, o.locations)
 	r.encoded = record.AppendDuplicate(r.encoded, o.isKnownByID)
 	return r
 }

@@ -25,8 +25,8 @@ type leaderHint struct {
 
 // leader returns the node to append to, according to the hint and table t, or nil.
 func (h *leaderHint) leader(t *route.Table) route.Upstream {
-	if t.NeedsUpgrade {
-		return nil // a batch would make that leader switch the format, which only an operator should decide
+	if t.TooOld != nil {
+		return nil // a hint must not lead to such a node either (X26)
 	}
 	if h.id == "" {
 		return t.Leader
@@ -146,7 +146,7 @@ func (a *appender) updateHint(up route.Upstream, err error, h *leaderHint) (redi
 	if h.id == from {
 		*h = leaderHint{}
 	}
-	isRefusal := info.Code == codes.PermissionDenied || info.Code == codes.Unauthenticated || info.Code == codes.Unimplemented
+	isRefusal := info.Code == codes.PermissionDenied || info.Code == codes.Unauthenticated
 	if info.Reason == "" && !isRefusal && !errors.Is(err, errClosing) {
 		a.svc.relay.Hints.Failed(from, err)
 	}

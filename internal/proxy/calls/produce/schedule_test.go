@@ -49,8 +49,8 @@ func TestScheduleThroughFailovers(t *testing.T) {
 		require.NoError(t, <-ended)
 		require.EqualValues(t, 42, p.Forwarder.Sessions.Shared().Position())
 
-		retryAfter(apierr.Draining{}).End(status.Error(codes.Unimplemented, "unknown service"))
-		require.ErrorContains(t, <-ended, "node b runs a version of logd that is too old")
+		retryAfter(apierr.Draining{}).End(apierr.PermissionDenied{Why: "no"})
+		require.Equal(t, codes.PermissionDenied, status.Code(<-ended))
 
 		retryAfter(apierr.OutcomeUnknown{}).End(apierr.PermissionDenied{})
 		forwardtest.RequireReason(t, apierr.ReasonOutcomeUnknown, <-ended)

@@ -92,8 +92,7 @@ type appenderKey struct {
 	kind      appenderKind
 }
 
-// appenderKind selects the method of an appender's stream. A node that lacks a feature refuses its method. On
-// Node.Append it would ignore the feature's fields, and append.
+// appenderKind says which of a principal's streams takes a record.
 type appenderKind int
 
 const (

@@ -24,11 +24,6 @@ func (a *appender) noteHeader(header metadata.MD) {
 	if v := header.Get(record.MetadataMaxRecordSize); len(v) == 1 {
 		a.maxRecord, _ = strconv.Atoi(v[0]) // a malformed limit leaves the check to the leader
 	}
-	// With large batches, a few streams would fill an older leader's log.max_in_flight, and it would refuse all writers.
-	a.batchSize.Max = a.batchSize.Min
-	if len(header.Get(record.MetadataLargeBatches)) > 0 {
-		a.batchSize.Max *= batchGrowth
-	}
 	for _, c := range slices.Clone(a.queue.heap) {
 		a.refuseTooLarge(c, &res)
 	}

@@ -386,28 +386,6 @@ func TestAPrincipalHasOneProducer(t *testing.T) {
 	})
 }
 
-// X26
-func TestAClusterInFormat1GetsNoBatch(t *testing.T) {
-	withFixture(t, nil, func(t *testing.T, s fixture) {
-		began := time.Now()
-		s.Lead("")
-		held := s.call(to("default", "no"))
-		s.Enabled = false
-		s.Lead("a")
-		_, ofStream := s.stream(to("default", "no")).end()
-		for _, err := range []error{held.wait(), ofStream, s.callWithID("id", to("t", "no")).wait()} {
-			require.Equal(t, codes.FailedPrecondition, status.Code(err))
-			require.ErrorContains(t, err, "run logd operator upgrade")
-		}
-		require.Zero(t, time.Since(began))
-		require.Zero(t, s.a.Streams)
-
-		s.Enabled = true
-		s.Publish()
-		s.call(to("default", "v")).requireOffsets(0)
-	})
-}
-
 // The records are queued before the proxy knows the leader's limit, and earlier ones are in doubt. (../DESIGN.md X14)
 func TestAStreamEndsAtARecordTooLargeForTheNextLeader(t *testing.T) {
 	withFixture(t, nil, func(t *testing.T, s fixture) {
@@ -454,14 +432,12 @@ func TestEveryClientOfASharedPartLearnsWhyItsTopicIsRefused(t *testing.T) {
 }
 
 func TestAStreamThatIsRefusedBeforeItsHeaderFailsTheWaitingRecords(t *testing.T) {
-	for _, refusal := range []error{apierr.Invalid{Why: "no"}, status.Error(codes.Unimplemented, "")} {
-		withFixture(t, nil, func(t *testing.T, s fixture) {
-			ends := make(chan error, 1)
-			ends <- refusal
-			s.a.Set(func() { s.a.OnStream = func(string) <-chan error { return ends } })
-			require.Equal(t, status.Code(refusal), status.Code(s.call(to("default", "no")).wait()))
-		})
-	}
+	withFixture(t, nil, func(t *testing.T, s fixture) {
+		ends := make(chan error, 1)
+		ends <- apierr.Invalid{Why: "no"}
+		s.a.Set(func() { s.a.OnStream = func(string) <-chan error { return ends } })
+		forwardtest.RequireReason(t, apierr.ReasonInvalid, s.call(to("default", "no")).wait())
+	})
 }
 
 func TestRefusingTheOnlyHeldRecordEndsTheStall(t *testing.T) {

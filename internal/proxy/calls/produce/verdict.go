@@ -18,7 +18,7 @@ const (
 	refusedForNow                   // was not appended; another node may take it, or the same one later
 	refusedSequence                 // was not appended under this producer id, epoch and sequence number
 	refusedContent                  // was not appended and never will be
-	refusedPrincipal                // was not appended: the principal may not produce, or the leader lacks the method
+	refusedPrincipal                // was not appended: the principal may not produce
 )
 
 func verdictOf(err error) verdict {

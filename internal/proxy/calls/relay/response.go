@@ -8,27 +8,15 @@ import (
 
 	spb "google.golang.org/genproto/googleapis/rpc/status"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/logd-io/logd/internal/base/limits/throttle"
 	"github.com/logd-io/logd/internal/base/wait"
-	"github.com/logd-io/logd/internal/proxy/routing/route"
 	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/pkg/apierr"
 )
-
-// OtherCluster returns the error that every call gets while all nodes that respond belong to a cluster other than
-// t.ClusterID. Otherwise it returns nil. Waiting does not help: only another proxy, or this one after a restart, can
-// serve that cluster.
-func OtherCluster(t *route.Table) error {
-	if t.OtherID == "" {
-		return nil
-	}
-	return apierr.OtherCluster{Served: t.ClusterID, Found: t.OtherID}
-}
 
 // Refusal converts a node's definite refusal to the error for the proxy's client.
 func Refusal(err error) error {
@@ -116,12 +104,6 @@ func WithPushback(ctx context.Context, err error) error {
 // LessMargin returns the time that a client has left, less a margin in which the response reaches it.
 func LessMargin(left time.Duration) time.Duration {
 	return left - min(left/10, 250*time.Millisecond)
-}
-
-// TooOld returns the error for a call to which the given node has responded with UNIMPLEMENTED.
-func TooOld(node string) error {
-	return status.Errorf(codes.Unimplemented,
-		"node %s runs a version of logd that is too old for this call; upgrade all nodes first, then run logd operator upgrade", node)
 }
 
 // Bounded returns ctx with the timeout for a unary call: a little less than the time until the client's deadline, and

@@ -31,7 +31,7 @@ type indexingLeader struct {
 	minPosition atomic.Uint64 // of the last read
 }
 
-func (l *indexingLeader) AppendKeys(s grpc.BidiStreamingServer[nodev1.AppendRequest, nodev1.AppendResponse]) error {
+func (l *indexingLeader) Append(s grpc.BidiStreamingServer[nodev1.AppendRequest, nodev1.AppendResponse]) error {
 	if err := s.SendHeader(nil); err != nil {
 		return err
 	}
@@ -107,7 +107,5 @@ func TestKeysAwaitTheIndexAndAdvanceTheSession(t *testing.T) {
 		leader.refusals.Store(1)
 		_, err = keys.ReadRange(t.Context(), &logv1.ReadKeyRangeRequest{Topic: "t", Key: []byte("k"), Strict: true})
 		require.ErrorContains(t, err, "not read; indexing", "a strict read does not wait")
-		_, err = keys.GetMany(t.Context(), &logv1.GetManyKeysRequest{Topic: "t", Keys: [][]byte{{'k'}}})
-		require.ErrorContains(t, err, "upgrade all nodes")
 	})
 }

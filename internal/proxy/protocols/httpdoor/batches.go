@@ -134,8 +134,8 @@ type bodySurvey struct {
 	needsAdd       bool // a batch goes through Jobs.Add
 }
 
-// check parses the whole body, and chooses its batches. A body that older proxies accept must be cut as they do, for the sake of
-// retries, and must not need Jobs.Add, which older nodes lack. Only other bodies mix due times.
+// check parses the whole body, and chooses its batches. Every release must cut a body at the same lines, since a retry through
+// another proxy finds the batches by their request ids. So only a body that needs Jobs.Add anyway mixes due times.
 func (b *bulkBody) check(ctx context.Context, hasDone bool) error {
 	b.mixesDues = hasDone || b.namesJobFields
 	err := b.survey(ctx)

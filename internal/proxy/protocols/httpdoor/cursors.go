@@ -100,13 +100,12 @@ func (h cursorHandler) sendBatch(ctx context.Context, x *exchange, first *logv1.
 	return x.send("application/json", page.text.Bytes())
 }
 
-// batchToken adds the offset of a batch's first record to the token of its end, if the leader accepts that. The cluster can then
-// refuse the batch's output after another reader has finished a part of it.
+// batchToken adds the offset of a batch's first record to the token of its end. The cluster can then refuse
+// the batch's output after another reader has finished a part of it.
 func batchToken(first *logv1.ConsumeResponse, end string) string {
 	m, err := record.ParseToken("done", end)
-	isAccepted := first.GetBatchTokens() || first.GetBatchEnd() > 0
 	// Even one record needs the span if a hole follows it, since another reader's token may end before that hole.
-	if err != nil || !isAccepted || end == first.GetDone() {
+	if err != nil || end == first.GetDone() {
 		return end
 	}
 	m.Span = uint64(m.Offset) - first.GetRecord().GetOffset()
@@ -119,24 +118,11 @@ const batchPatience = 3 * time.Second
 
 // batchEnd returns the offset before which the batch with that first record must end.
 func (cursorHandler) batchEnd(ctx context.Context, x *exchange, first *logv1.ConsumeResponse) (uint64, error) {
-	if first.GetBatchEnd() > 0 {
+	if first.GetBatchEnd() > 0 { // later records may have to wait for older ones of their keys in other partitions
 		return first.GetBatchEnd(), nil
 	}
-	next := first.GetRecord().GetOffset() + 1
-	if scan.IsInKeyOrder(first) {
-		return next, nil
-	}
 	topic, err := topicSource{x}.Offsets(ctx, nil)
-	if err != nil || topic.GetNext() <= next || first.Partition == nil {
-		return topic.GetNext(), err
-	}
-	// A record that was appended since the first call may have to wait for an older one of its key in another partition.
-	repeated := &logv1.TopicConsumeRequest{Topic: record.BaseTopic(x.topic), Cursor: x.name(), Done: x.params.Get("done")}
-	var again logv1.ConsumeResponse
-	if err := x.backend.call(ctx, logv1.Topics_Consume_FullMethodName, repeated, &again); err != nil || scan.IsInKeyOrder(&again) {
-		return next, err
-	}
-	return topic.GetNext(), nil
+	return topic.GetNext(), err
 }
 
 // extendBatch adds up to n existing records that follow the first one. It returns the token of the page's last record, also

@@ -72,7 +72,7 @@ func problemOf(err error) *problem {
 		status: cmp.Or(statusByReason[info.Reason], statusByCode[info.Code], http.StatusInternalServerError), cause: err,
 	}
 	maps.DeleteFunc(p.Metadata, func(_, value string) bool { return value == "" })
-	if info.Metadata[apierr.KeyTooLarge] != "" || isLegacyTooLarge(info) {
+	if info.Metadata[apierr.KeyTooLarge] != "" {
 		p.status = http.StatusRequestEntityTooLarge
 	}
 	return p

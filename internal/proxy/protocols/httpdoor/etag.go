@@ -30,8 +30,7 @@ var foreignTag = etag{offset: math.MaxInt64}
 
 const (
 	erasedSuffix = "-erased"
-	// wholeSuffix has no hyphen, which an older proxy would take for the suffix of a compression. It would then check only one
-	// partition. With the dot, it takes the tag for a foreign one, and refuses the write.
+	// wholeSuffix has no hyphen, so that it differs from the suffix of a compression.
 	wholeSuffix = ".all"
 )
 
@@ -46,15 +45,9 @@ func (t etag) String() string {
 	return text
 }
 
-// hasWholeConditions returns whether the cluster is known to check a condition in all partitions.
-func (b *backend) hasWholeConditions() bool {
-	has := b.api.cfg.HasWholeConditions
-	return has != nil && has()
-}
-
 // tagOf returns the tag of an offset in the partition with that id. isWhole says that the response covers several partitions.
 func (b *backend) tagOf(topicID, offset uint64, isWhole bool) *etag {
-	return &etag{offset: offset, topicID: topicID, cluster: b.servedCluster(), isWhole: isWhole && b.hasWholeConditions()}
+	return &etag{offset: offset, topicID: topicID, cluster: b.servedCluster(), isWhole: isWhole}
 }
 
 func (b *backend) tagOfRecord(topicID uint64, r *logv1.Record, isWhole bool) *etag {
@@ -145,12 +138,12 @@ type preconditions struct {
 	isWhole          bool // a write compares the tags with the key's newest record in all partitions
 }
 
-// forWrite returns p for a write to the named topic or partition. A bare name covers all partitions if the cluster can do that,
-// whatever the tag: it may be from before the topic's growth.
-func (p preconditions) forWrite(name string, hasWholeConditions bool) preconditions {
+// forWrite returns p for a write to the named topic or partition. A bare name covers all partitions, whatever
+// the tag: it may be from before the topic's growth.
+func (p preconditions) forWrite(name string) preconditions {
 	_, namesPartition := record.ResolveTopic(name)
 	hasWholeTag := p.match != nil && slices.ContainsFunc(p.match.tags, func(t etag) bool { return t.isWhole })
-	p.isWhole = hasWholeTag || hasWholeConditions && !namesPartition
+	p.isWhole = hasWholeTag || !namesPartition
 	return p
 }
 

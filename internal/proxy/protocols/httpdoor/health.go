@@ -19,7 +19,7 @@ type NodeHealth struct {
 	Leader bool   `json:"leader"`
 	Voter  bool   `json:"voter"`
 
-	// These are absent while the proxy does not hear from the node. Older nodes report only the lag.
+	// These are absent while the proxy does not hear from the node.
 	Version  string  `json:"version,omitempty"`
 	DiskFree *uint64 `json:"disk_free_bytes,omitempty"`
 	Lag      *uint64 `json:"lag_records,omitempty"`

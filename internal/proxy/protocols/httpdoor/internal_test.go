@@ -73,11 +73,8 @@ func TestStatusOfErrorsThatNeedABrokenCluster(t *testing.T) {
 }
 
 func TestOnlyARecordThatIsTooLargeGets413(t *testing.T) {
-	const released = "the record has 9 bytes, the limit is 8" // from a node of v0.3.0
 	for err, want := range map[apierr.Invalid]int{
 		{Why: "any words", IsTooLarge: true}: 413,
-		{Field: "records[0]", Why: released}: 413,
-		{Field: "topic", Why: released}:      400,
 		{Field: "record", Why: "malformed"}:  400,
 	} {
 		require.Equal(t, want, problemOf(err).status, err)

@@ -142,12 +142,7 @@ func (h keyHandler) history(ctx context.Context, x *exchange) error {
 // readHistory fills page. It returns a response that says where the page ends, and the tag of the page's newest record.
 func (keyHandler) readHistory(ctx context.Context, x *exchange, req *logv1.ReadKeyRangeRequest, page *recordPage) (resp *logv1.ReadKeyResponse, newest *etag, _ error) {
 	resp = new(logv1.ReadKeyResponse)
-	call := func() error {
-		if plain := scan.AsPlainRead(req); plain != nil {
-			return x.backend.call(ctx, logv1.Keys_Read_FullMethodName, plain, resp)
-		}
-		return x.backend.call(ctx, logv1.Keys_ReadRange_FullMethodName, req, resp)
-	}
+	call := func() error { return x.backend.call(ctx, logv1.Keys_ReadRange_FullMethodName, req, resp) }
 	read := 0
 	for {
 		if err := x.backend.step(ctx, call); err != nil {

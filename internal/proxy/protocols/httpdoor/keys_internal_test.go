@@ -21,7 +21,7 @@ func checkKeyInput(t *testing.T, text string) {
 		require.NoError(t, err)
 		require.Equal(t, text, key)
 	}
-	if parts, err := parseParts([]byte(`{"parts":[{"topic":"t","if_match":`+text+`}]}`), "ab", true); err == nil {
+	if parts, err := parseParts([]byte(`{"parts":[{"topic":"t","if_match":`+text+`}]}`), "ab"); err == nil {
 		require.NotEmpty(t, parts)
 	}
 	list, err := parseTags("", []string{text})

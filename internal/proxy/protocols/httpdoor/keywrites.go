@@ -70,7 +70,7 @@ func (keyHandler) write(ctx context.Context, x *exchange, part keyPart) error {
 	if err != nil {
 		return err
 	}
-	conditions = conditions.forWrite(x.topic, x.backend.hasWholeConditions())
+	conditions = conditions.forWrite(x.topic)
 	part.Condition, err = conditions.condition(x.backend.servedCluster())
 	if err != nil {
 		return err
@@ -166,7 +166,7 @@ func (keyHandler) writeBatch(ctx context.Context, x *exchange) error {
 	x.refuseDueHeaders("does not apply to a batch; give its parts due or priority")
 	var parts []keyPart
 	err = x.api.decoding.run(text, func() (err error) {
-		parts, err = parseParts(text, x.backend.servedCluster(), x.backend.hasWholeConditions())
+		parts, err = parseParts(text, x.backend.servedCluster())
 		return err
 	})
 	if err != nil {
@@ -184,7 +184,7 @@ func (keyHandler) writeBatch(ctx context.Context, x *exchange) error {
 	return x.respond(http.StatusOK, map[string][]writtenJSON{"parts": written})
 }
 
-func parseParts(text []byte, cluster string, hasWholeConditions bool) (parts []keyPart, _ error) {
+func parseParts(text []byte, cluster string) (parts []keyPart, _ error) {
 	var body struct {
 		Parts []partJSON `json:"parts"`
 	}
@@ -200,7 +200,7 @@ func parseParts(text []byte, cluster string, hasWholeConditions bool) (parts []k
 		if err := cmp.Or(err, dueErr); err != nil {
 			return nil, apierr.Invalid{Field: fmt.Sprintf("part %d", i+1), Why: err.Error()}
 		}
-		part.Condition, err = conditions.forWrite(in.Topic, hasWholeConditions).condition(cluster)
+		part.Condition, err = conditions.forWrite(in.Topic).condition(cluster)
 		if err != nil {
 			return nil, err
 		}

@@ -16,7 +16,7 @@ func newWalk(x *exchange, sel selection) *scan.Walk {
 	}}
 }
 
-// listWalk is listWhole for a list that reads one partition after the other.
+// listWalk is listWhole for the records of a key that lies in one partition.
 func (recordHandler) listWalk(ctx context.Context, x *exchange, sel selection, walk *scan.Walk) error {
 	window := x.memory.account.Reserve(membudget.Responses)
 	defer window.Release()

@@ -19,17 +19,11 @@ func (h recordHandler) listFirstOfAll(ctx context.Context, x *exchange, sel sele
 		})
 	}
 	if walk.SkipToKey(ctx, refusal.Partitions, get) {
-		// Before format 5, a list has no order between partitions, and its link may reach a proxy that does not know this mark.
-		walk.At.IsLast = x.backend.hasWholeConditions()
+		walk.At.IsLast = true // no other partition has the key
 		return h.listWalk(ctx, x, sel, walk)
 	}
 	x.topic = walk.Topic // the search for the key has named the partitions
-	whole := &scan.Whole{Topic: x.topic, Source: topicSource{x}.readWhole, Query: sel.Query}
-	err := h.listWhole(ctx, x, sel, whole)
-	if whole.IsUnsupported(err) {
-		return h.listWalk(ctx, x, sel, walk)
-	}
-	return err
+	return h.listWhole(ctx, x, sel, &scan.Whole{Topic: x.topic, Source: topicSource{x}.readWhole, Query: sel.Query})
 }
 
 // listNextOfAll responds with the page that the parameter page names, in the way in which its list began.

@@ -42,7 +42,7 @@ func (x *exchange) sendValue(r *logv1.Record) error {
 	return x.send(valueType, r.GetValue())
 }
 
-// sendTimedValue is sendValue for a record that was read with_times. Behind a node of v0.3.0 they may be missing.
+// sendTimedValue is sendValue for a record that was read with_times. r may be nil.
 func (x *exchange) sendTimedValue(r *logv1.Record) error {
 	if r.GetAppendTime() != 0 {
 		x.w.Header().Set("Logd-Append-Time", timeOf(r.GetAppendTime()).Format(time.RFC3339Nano))

@@ -39,8 +39,6 @@ type Config struct {
 	Services *inproc.Server
 	Topic    string        // the topic of log.v1.Log
 	Cluster  func() string // returns the uuid of the proxy's cluster, or "" until it is known
-	// HasWholeConditions returns whether the cluster is known to check a condition in all partitions of a topic. It may be nil.
-	HasWholeConditions func() bool
 	// Admit returns an error if the proxy is too loaded to accept a new call of that path. The Door calls it before it
 	// reads a body.
 	Admit func(path string) error

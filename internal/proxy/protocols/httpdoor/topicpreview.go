@@ -4,9 +4,6 @@ import (
 	"context"
 	"net/http"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"github.com/logd-io/logd/internal/wire/apiconf"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
@@ -27,9 +24,6 @@ func (h topicHandler) preview(ctx context.Context, x *exchange) error {
 		return err
 	}
 	p := resp.GetPreview()
-	if p == nil { // a leader of v0.3.0; zeros would say that the change deletes nothing
-		return status.Error(codes.Unimplemented, "the leader runs a version of logd that cannot preview a change; upgrade all nodes first")
-	}
 	out := topicPreviewJSON{
 		Retain: p.GetRetainSeconds(), Records: p.GetRecords(), ScheduledJobs: p.GetScheduledJobs(), AtMost: p.GetAtMost(), ClusterSize: p.GetClusterBytes(),
 	}

@@ -20,7 +20,6 @@ func testListsOfAllPartitions(w fixture) {
 		"?n=7": "abcdefg", "?n=2": "ab|cd|ef|g", "?n=5&order=newest": "gfedc|ba", "?n=2&from=1h": "ab|cd|ef|g", "?until=1h": "",
 		"?n=2&from=-1": "ce|g", "?n=3&until=-1": "abd|f", "?n=2&from=-2&order=newest": "gf|ec|b", "?text=MOV&n=1&order=newest": "e|d|",
 		"?key=moved": "de", "?key=moved&order=newest": "ed", "?key=still&n=1": "f|g", "?key=still&order=newest": "gf", "?key=absent": "",
-		"?n=3&page=1": "dfg|abc", // a link from before format 5
 	} {
 		require.Equal(w, want, s.pages(records, query), query)
 	}

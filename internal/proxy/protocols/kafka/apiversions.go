@@ -10,7 +10,7 @@ import (
 func (r *request) apiVersions(context.Context, *kmsg.ApiVersionsRequest) (response, error) {
 	resp := kmsg.NewPtrApiVersionsResponse()
 	for _, a := range r.apis {
-		resp.ApiKeys = append(resp.ApiKeys, kmsg.ApiVersionsResponseApiKey{ApiKey: a.key.Int16(), MinVersion: a.min, MaxVersion: r.offeredVersion(&a)})
+		resp.ApiKeys = append(resp.ApiKeys, kmsg.ApiVersionsResponseApiKey{ApiKey: a.key.Int16(), MinVersion: a.min, MaxVersion: a.max})
 	}
 	if r.version > r.api.max {
 		// Clients begin with their newest version. All can read this response, and ask again.

@@ -7,8 +7,6 @@ import (
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/logd-io/logd/internal/proxy/calls/leader"
@@ -48,9 +46,6 @@ func (p *transactionPages) next(ctx context.Context, req *nodev1.DescribeTransac
 		return nil, err
 	}
 	got, err := leader.InvokeAs[nodev1.DescribeTransactionsResponse](ctx, p.r.leaderCall(leader.Read), p.r.principal, nodev1.Kafka_DescribeTransactions_FullMethodName, req)
-	if status.Code(err) == codes.Unimplemented {
-		return nil, errNoTransactions
-	}
 	p.bytes += proto.Size(got)
 	return got, err
 }

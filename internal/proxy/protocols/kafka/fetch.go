@@ -58,10 +58,6 @@ func (r *request) fetch(ctx context.Context, req *kmsg.FetchRequest) (response, 
 	r.memory = membudget.From(ctx).Reserve(membudget.Streams)
 	got, err := f.poll(ctx)
 	if err != nil {
-		// The call may have waited for the first ready node, which the proxy then found to be an older one.
-		if err := r.checkFetchVersion(); err != nil {
-			return nil, err
-		}
 		r.conn.fetches.backlogAt = ""
 		r.conn.ahead.drop()
 		return f.refuse(r.readFailureCode(ctx, err)), nil
@@ -83,9 +79,6 @@ func (r *request) readFailureCode(ctx context.Context, err error) int16 {
 }
 
 func (r *request) newFetchCall(ctx context.Context, req *kmsg.FetchRequest) (*fetchCall, error) {
-	if err := r.checkFetchVersion(); err != nil {
-		return nil, err
-	}
 	f := &fetchCall{request: r, asked: req}
 	if err := f.selectTopics(ctx); err != nil {
 		return nil, err

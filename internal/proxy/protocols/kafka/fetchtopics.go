@@ -3,7 +3,6 @@ package kafka
 import (
 	"context"
 	"encoding/base64"
-	"fmt"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -13,26 +12,6 @@ import (
 // fetchByIDVersion is the first version of Fetch that names its topics by id. A topic that is deleted and created again
 // has a new id, so its consumers get an error. By name they would go on at their old offsets, and skip the new records.
 const fetchByIDVersion = 13
-
-var errFetchByID = fmt.Errorf("the cluster has not switched to format 5, which version %d of Fetch needs: let the client negotiate its versions again", fetchByIDVersion)
-
-// offeredVersion returns the highest version of an API that a client should use. Before format 5, the cluster may have
-// nodes that cannot fetch by id.
-func (s *Server) offeredVersion(a *api) int16 {
-	if a.key == kmsg.Fetch && s.Relay.Tables.Load().LacksFetchByID {
-		return fetchByIDVersion - 1
-	}
-	return a.max
-}
-
-// checkFetchVersion returns an error if the client has chosen its version before the proxy knew the cluster's format. The
-// connection must then close, and the client learns the right version on its next one.
-func (r *request) checkFetchVersion() error {
-	if r.version >= fetchByIDVersion && r.Relay.Tables.Load().LacksFetchByID {
-		return errFetchByID
-	}
-	return nil
-}
 
 // selectTopics puts the client's topics into the request for a node. The node checks ids, since only its catalog can say
 // which topic has a name at the moment of the read.

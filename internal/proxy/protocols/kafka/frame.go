@@ -27,8 +27,6 @@ const (
 	frameItemBytes = 256
 )
 
-var errOldFormat = errors.New("the cluster has not switched to format 4, which Kafka's protocol needs: upgrade all nodes, and run logd operator upgrade")
-
 // Read reads a part of a frame that has begun.
 func (c *conn) Read(b []byte) (int, error) {
 	if c.in.Buffered() > 0 {
@@ -94,9 +92,9 @@ func explainFrameSize(prefix []byte, size int64) error {
 }
 
 func (r *request) checkAPI(key kmsg.Key) error {
-	switch {
-	case r.Relay.Tables.Load().LacksKafka:
-		return errOldFormat
+	switch table := r.Relay.Tables.Load(); {
+	case table.TooOld != nil: // Kafka has no error code for that, so the connection closes, and the log has the remedy
+		return table.TooOld
 	case r.api == nil:
 		return fmt.Errorf("logd does not serve the request %s (key %d)", key.Name(), key)
 	case r.version < r.api.min, r.version > r.api.max && key != kmsg.ApiVersions:

@@ -25,6 +25,7 @@ import (
 	"github.com/logd-io/logd/internal/proxy/calls/relay"
 	"github.com/logd-io/logd/internal/proxy/routing/route"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/wire/protocol"
 )
 
 // pipeServer returns a Server without nodes, whose handlers return empty responses.
@@ -110,8 +111,8 @@ func FuzzFrames(f *testing.F) {
 	f.Fuzz(requireSurvives)
 }
 
-func TestAnOldFormatClosesConnectionsWithTheRemedy(t *testing.T) {
-	s, log := pipeServer(t, route.Spec{LacksKafka: true})
+func TestNodesThatAreTooOldCloseConnectionsWithTheRemedy(t *testing.T) {
+	s, log := pipeServer(t, route.Spec{TooOld: protocol.TooOld("node a")})
 	client, ended := connectPipe(s)
 	_, err := client.Write(framed(new(kmsg.ApiVersionsRequest)))
 	require.NoError(t, err)

@@ -174,17 +174,6 @@ func (p *produceRequest) readTopic(ctx context.Context) {
 	p.topics = append(p.topics, topic)
 }
 
-// checkTransaction refuses a transactional batch that a node could take for a plain one, which readers would see at once.
-func (p *produceRequest) checkTransaction() error {
-	if p.transactionalID == "" {
-		return kafkaerr.New(kerr.TransactionalIDAuthorizationFailed, "a batch is transactional, but its request has no transactional id")
-	}
-	if isBeforeFormat5 := p.Relay.Tables.Load().LacksFetchByID; isBeforeFormat5 {
-		return errNoTransactions
-	}
-	return nil
-}
-
 // appendBatch reads a batch of the given size, and queues it. After a refusal, some of it may be unread.
 func (p *produceRequest) appendBatch(ctx context.Context, topic string, partition *producePartition, size int) error {
 	if partition.index < 0 || partition.index >= record.MaxPartitions {
@@ -198,8 +187,8 @@ func (p *produceRequest) appendBatch(ctx context.Context, topic string, partitio
 	producer := header.Producer()
 	producer.SentBytes = uint32(size)
 	if header.IsTransactional() {
-		if err := p.checkTransaction(); err != nil {
-			return err
+		if p.transactionalID == "" { // a node would take the batch for a plain one, which readers see at once
+			return kafkaerr.New(kerr.TransactionalIDAuthorizationFailed, "a batch is transactional, but its request has no transactional id")
 		}
 		producer.TransactionalID = p.transactionalID
 	}

@@ -7,8 +7,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/logd-io/logd/internal/proxy/calls/leader"
 	"github.com/logd-io/logd/internal/wire/kafkaerr"
@@ -17,10 +15,6 @@ import (
 )
 
 // This file translates the calls of a transactional producer. Each is one entry, which the leader's state machine decides.
-
-// With any other code, librdkafka keeps waiting.
-var errNoTransactions = kafkaerr.New(kerr.TransactionalIDAuthorizationFailed,
-	"the cluster has no Kafka transactions: upgrade all nodes and proxies, and run logd operator upgrade")
 
 var errTooManyOffsets = kafkaerr.New(kerr.PolicyViolation, "a transaction may have %d offsets, whose names and metadata take at most %d KiB in one request",
 	record.MaxCommitOffsets, record.MaxCommitBytes>>10)
@@ -41,9 +35,6 @@ func (r *request) transact(ctx context.Context, id string, req *nodev1.TransactR
 
 // transactionCode returns the code for an error, as the request's API and version have it.
 func (r *request) transactionCode(err error, id string) int16 {
-	if status.Code(err) == codes.Unimplemented {
-		err = errNoTransactions
-	}
 	isOffsets := r.api.key == kmsg.TxnOffsetCommit
 	knowsFenced := r.version >= 4 || r.version >= 2 && r.api.key != kmsg.InitProducerID && !isOffsets
 	switch {

@@ -12,11 +12,12 @@
 //     Produces do not wait for that: every call names its cluster, and a node of another cluster refuses it.
 //     The pin changes only if it proves to be a corrupt copy, before any call was served (pin.go).
 //   - The term of published tables never falls, and within a term the leader never changes to another node.
-//     The exception is a node that runs on an older copy of its disk (X2 in ../DESIGN.md).
+//     The exception is a node that runs on an older copy of its disk (X2 in pkg/proxy/DESIGN.md).
 //     Gossip affects neither term nor leader: discovery supplies only addresses.
 //   - A table without a leader means that none is known or reachable, and produces are held. A wrong leader
 //     only costs time: the node refuses the call, and Raft commits nothing that it should not.
-//   - A table has no leader until a view has shown whether the cluster's format has topics (X26 in ../DESIGN.md).
+//   - A table has no leader and no followers until a view has shown the cluster's protocol. A node that is too old
+//     gets no request (X26).
 //   - Ejection, avoiding a slow follower (slow.go) and any other distrust leave at least one follower.
 //
 // When the leader dies, the views still name it until one with a higher term names another node. Every node

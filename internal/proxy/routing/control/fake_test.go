@@ -22,6 +22,7 @@ import (
 	"github.com/logd-io/logd/internal/proxy/routing/upstream"
 	"github.com/logd-io/logd/internal/testutil"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
+	"github.com/logd-io/logd/internal/wire/protocol"
 	"github.com/logd-io/logd/pkg/discovery"
 )
 
@@ -164,7 +165,7 @@ func newRig(t *testing.T, n int, adjust func(*control.Config)) *rig {
 	}
 	for _, f := range r.nodes {
 		f.view = &nodev1.ClusterView{
-			ClusterId: clusterID, Term: 1, LeaderId: id(0), Peers: peers, Visible: 1000, NodeId: f.id, Ready: true, Topics: true,
+			ClusterId: clusterID, Term: 1, LeaderId: id(0), Peers: peers, Visible: 1000, NodeId: f.id, Ready: true, Format: protocol.Oldest,
 		}
 	}
 	r.pool = upstream.New(upstream.Config{

@@ -27,14 +27,13 @@ type loop struct {
 	seeds   map[string]*seed   // by address
 	members map[string]*member // by id
 
-	cluster    string // the pinned uuid; only correctPin replaces it
-	isPinFinal bool   // the pinned uuid is configured, or a view has confirmed it
-	hasTopics  bool   // a view has shown a format with topics; a node that replays its log does not undo that
-	format     uint32 // the highest that a view has shown
-	denial     string // from the newest view of the cluster
-	lead       leadership
-	peers      peers
-	hinted     discovery.Node // the leader of lead.term, if a NotLeader response gave its address
+	cluster     string // the pinned uuid; only correctPin replaces it
+	isPinFinal  bool   // the pinned uuid is configured, or a view has confirmed it
+	isSupported bool   // a view has shown a protocol that the proxy works with; a node that replays its log does not undo that
+	denial      string // from the newest view of the cluster
+	lead        leadership
+	peers       peers
+	hinted      discovery.Node // the leader of lead.term, if a NotLeader response gave its address
 
 	lastLeaderAt time.Time // when a table last had a leader, or Run began
 	leader       string    // lead.current() when reconcile ran last

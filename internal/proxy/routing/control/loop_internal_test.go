@@ -14,6 +14,7 @@ import (
 	"github.com/logd-io/logd/internal/proxy/routing/route"
 	"github.com/logd-io/logd/internal/proxy/routing/upstream"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
+	"github.com/logd-io/logd/internal/wire/protocol"
 )
 
 // A node's last view may arrive after its connection was seen to break, and nothing follows it. The view may
@@ -39,7 +40,7 @@ func TestALateViewDoesNotMarkANodeReachable(t *testing.T) {
 		return k
 	}
 	view := func(id, cluster string, term uint64) *nodev1.ClusterView {
-		return &nodev1.ClusterView{NodeId: id, ClusterId: cluster, Term: term, LeaderId: "a", Ready: true, Visible: 3}
+		return &nodev1.ClusterView{NodeId: id, ClusterId: cluster, Term: term, LeaderId: "a", Ready: true, Visible: 3, Format: protocol.Oldest}
 	}
 	publish := func() *Status { l.publish(l.sortedMembers(), time.Now()); return c.Status() }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/logd-io/logd/internal/proxy/routing/slow"
 	"github.com/logd-io/logd/internal/proxy/routing/upstream"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
+	"github.com/logd-io/logd/internal/wire/protocol"
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
@@ -91,9 +92,17 @@ func (m *member) lag(newest record.Position) uint64 {
 	return uint64(newest - m.position())
 }
 
+// tooOld returns an error if m's view shows a protocol that the proxy does not work with.
+func (m *member) tooOld() error {
+	if !m.view.GetReady() { // it may be replaying entries of an earlier format
+		return nil
+	}
+	return protocol.CheckView(m.view)
+}
+
 // canServeReads reports whether m, by its own description, responds to reads. It may still be behind.
 func (m *member) canServeReads() bool {
-	if m.mismatch != "" || m.isBroken() {
+	if m.mismatch != "" || m.isBroken() || m.tooOld() != nil {
 		return false
 	}
 	if !m.shouldWatch && m.view == nil {
@@ -136,7 +145,7 @@ func (m *member) isCutOff(now time.Time, after time.Duration) bool {
 
 // canTakeProduces reports whether m, the reported leader, can be sent produces.
 func (m *member) canTakeProduces() bool {
-	if m.mismatch != "" || m.isBroken() {
+	if m.mismatch != "" || m.isBroken() || m.tooOld() != nil {
 		return false
 	}
 	if !m.live || m.view == nil {

@@ -28,7 +28,7 @@ func (c *Control) Outrun(id string, needed record.Position) { c.speeds.Outrun(id
 // probedNode makes a node a slow.Node.
 type probedNode struct{ *upstream.Node }
 
-// Probe makes a health check. Nodes of every release serve that without a permission, a rate limit or memory. The status
+// Probe makes a health check. Nodes serve that without a permission, a rate limit or memory. The status
 // does not matter, since views say whether the node is ready.
 func (n probedNode) Probe(ctx context.Context) (_ slow.Response, ok bool) {
 	var trailer metadata.MD
@@ -79,7 +79,7 @@ func (l *loop) describeFollower(m *member, isUsable bool) slow.Follower {
 		IsLocal: l.c.cfg.Zone != "" && m.zone == l.c.cfg.Zone,
 	}
 	if m.view != nil {
-		f.View = slow.View{At: m.viewAt, Position: m.position(), BucketWaits: m.view.BucketWaits}
+		f.View = slow.View{At: m.viewAt, Position: m.position(), BucketWaits: m.view.GetBucketWaits()}
 	}
 	return f
 }

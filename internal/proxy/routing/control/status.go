@@ -18,7 +18,6 @@ type Status struct {
 	ClusterID string
 	OtherID   string // a foreign cluster that some of our nodes belong to; empty: none
 	Term      uint64
-	Topics    bool // a node reports that the cluster has enabled topics
 	// ReplacedBy is the cluster that has taken the place of ours (replaced.go). Empty: none.
 	ReplacedBy string
 	// LeaderID is the leader, if it is reachable or another node's view names it. Empty: none is known.
@@ -60,7 +59,7 @@ type NodeStatus struct {
 	Watched          bool   // views are coming in
 	BeyondWatchLimit bool   // it has identified itself, and is asked for no further views
 	HasView          bool   // a view has arrived; Ready, Draining, Position and Lag are from the last one
-	OnlyDefault      bool   // Position is also the next offset of "default", although topics are enabled
+	OnlyDefault      bool   // Position is also the next offset of "default"
 	Ready            bool
 	Draining         bool
 	DiskLow          bool
@@ -121,7 +120,7 @@ func (l *loop) confirmedLeader(ms []*member, spec *route.Spec) string {
 
 // describe returns the loop's current state as a Status.
 func (l *loop) describe(ms []*member, spec *route.Spec, now time.Time) *Status {
-	st := &Status{ClusterID: l.cluster, OtherID: l.otherCluster(ms), Term: l.lead.term, Topics: spec.Topics, LeaderID: l.confirmedLeader(ms, spec), LastLeaderAt: l.lastLeaderAt}
+	st := &Status{ClusterID: l.cluster, OtherID: l.otherCluster(ms), Term: l.lead.term, LeaderID: l.confirmedLeader(ms, spec), LastLeaderAt: l.lastLeaderAt}
 	st.Peers = l.peers.list
 	st.ReplacedBy = l.replacement(ms)
 	for _, addr := range slices.Sorted(maps.Keys(l.seeds)) {
@@ -139,6 +138,9 @@ func (l *loop) describe(ms []*member, spec *route.Spec, now time.Time) *Status {
 		n.BeyondWatchLimit = m.identified && !m.shouldWatch
 		n.SlowReason = string(m.slow.Reason)
 		n.SlowEvidence = m.slow.Evidence
+		if err := m.tooOld(); err != nil {
+			n.Problem = err.Error()
+		}
 		if n.Ejected {
 			n.Failure = m.failure
 		}

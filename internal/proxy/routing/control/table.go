@@ -1,6 +1,8 @@
 package control
 
 import (
+	"cmp"
+	"errors"
 	"maps"
 	"slices"
 	"strings"
@@ -15,23 +17,21 @@ func (l *loop) publish(ms []*member, now time.Time) {
 		ClusterID: l.cluster, Term: l.lead.term, Policy: l.c.cfg.Policy,
 		Nodes: make(map[string]route.Upstream, len(ms)),
 	}
-	// A leader of an older release in format 1 would switch the format permanently at the first batch. Only a node that
-	// has caught up knows that the cluster lacks topics, so the table has no leader until the views show either case.
-	hasReadyNode := slices.ContainsFunc(ms, func(m *member) bool { return m.view.GetReady() })
-	spec.NeedsUpgrade = !l.hasTopics && hasReadyNode
-	spec.LacksKafka = l.format < kafkaFormat && hasReadyNode
-	spec.LacksFetchByID = l.format < fetchByIDFormat && hasReadyNode
-	spec.HasWholeConditions = l.format >= wholeConditionsFormat
-	isFormatKnown := l.hasTopics || spec.NeedsUpgrade
+	spec.TooOld = tooOld(ms)
+	// An old node would ignore the fields that it does not know, such as a condition, and still append. A node that is not
+	// ready may be unable to tell its protocol, so calls wait for one that can (X26).
+	isUsable := l.isSupported && spec.TooOld == nil
 	leader := l.lead.current()
 	for _, m := range ms {
 		spec.Nodes[m.id] = m.node
-		spec.Topics = spec.Topics || m.view.GetTopics()
-		if m.id == leader && m.canTakeProduces() && isFormatKnown {
+		if isUsable && m.id == leader && m.canTakeProduces() {
 			spec.Leader = m.node
 		}
 	}
-	usable := followers(ms, leader, spec.Leader != nil, l.c.cfg.MaxLag, l.c.cfg.StallAfter, now)
+	var usable []route.Upstream
+	if isUsable {
+		usable = followers(ms, leader, spec.Leader != nil, l.c.cfg.MaxLag, l.c.cfg.StallAfter, now)
+	}
 	spec.Followers = l.withoutSlow(ms, leader, usable)
 	for _, f := range spec.Followers {
 		if zone := l.c.cfg.Zone; zone != "" && l.members[f.ID()].zone == zone {
@@ -71,8 +71,8 @@ func (l *loop) publish(ms []*member, now time.Time) {
 			l.log.Warn("no leader can be reached; produces are held", "leader", leader, "term", spec.Term)
 		}
 	}
-	if spec.NeedsUpgrade && !old.NeedsUpgrade {
-		l.log.Error("the cluster's data is in format 1, so the proxy refuses produces; upgrade all nodes, and run logd operator upgrade")
+	if spec.TooOld != nil && old.TooOld == nil {
+		l.log.Error("the proxy refuses every call until the nodes are upgraded", "err", spec.TooOld)
 	}
 	switch spec.Denial {
 	case old.Denial:
@@ -91,12 +91,22 @@ func (l *loop) publish(ms []*member, now time.Time) {
 	}
 }
 
+// tooOld returns the error of a member that is too old, unless another one is ready to serve.
+func tooOld(ms []*member) (err error) {
+	for _, m := range ms {
+		if m.view.GetReady() && m.tooOld() == nil {
+			return nil
+		}
+		err = cmp.Or(err, m.tooOld())
+	}
+	return err
+}
+
 // hasSameRoutes reports whether two tables would route alike.
 func hasSameRoutes(a, b *route.Spec) bool {
-	sameCluster := a.ClusterID == b.ClusterID && a.OtherID == b.OtherID && a.HasWholeConditions == b.HasWholeConditions
-	sameOffer := a.Topics == b.Topics && a.NeedsUpgrade == b.NeedsUpgrade && a.Denial == b.Denial
-	sameKafka := a.LacksKafka == b.LacksKafka && a.LacksFetchByID == b.LacksFetchByID
-	if !sameCluster || !sameOffer || !sameKafka {
+	sameCluster := a.ClusterID == b.ClusterID && a.OtherID == b.OtherID
+	sameRefusals := errors.Is(a.TooOld, b.TooOld) && a.Denial == b.Denial
+	if !sameCluster || !sameRefusals {
 		return false
 	}
 	sameLeader := a.Term == b.Term && a.Leader == b.Leader

@@ -4,13 +4,17 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
+	"sync"
 	"testing"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/proxy/routing/control"
 	"github.com/logd-io/logd/internal/proxy/routing/route"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
+	"github.com/logd-io/logd/internal/wire/protocol"
 )
 
 // awaitReaders waits until exactly the given nodes get the reads that skip some nodes.
@@ -32,7 +36,7 @@ func (r *rig) awaitReaders(skip []string, want ...string) {
 
 func TestReadsPreferHealthyFollowersOfTheZone(t *testing.T) {
 	r := newRig(t, 5, func(c *control.Config) { c.Zone = "east" })
-	for i, zone := range []string{"east", "east", "east", "west", ""} { // the last is an older node
+	for i, zone := range []string{"east", "east", "east", "west", ""} {
 		r.nodes[i].updateView(func(v *nodev1.ClusterView) { v.Zone = zone })
 	}
 	r.discoverSeeds(4)
@@ -83,25 +87,49 @@ func TestADenialCountsOnlyIfEveryNodeReportsIt(t *testing.T) {
 }
 
 // X26
-func TestATableHasNoLeaderUntilTheFormatIsKnown(t *testing.T) {
-	r := newRig(t, 1, nil)
-	await := func(term uint64, isReady, hasTopics bool) *route.Table {
-		r.updateAllViews(func(v *nodev1.ClusterView) { v.Term, v.Ready, v.Topics = term, isReady, hasTopics })
-		r.discoverSeeds(0)
+func TestNodesThatAreTooOldAreNotUsedUntilTheirUpgrade(t *testing.T) {
+	var log strings.Builder
+	var logMu sync.Mutex
+	r := newRig(t, 3, func(c *control.Config) { c.Logger = hclog.New(&hclog.LoggerOptions{Output: &log, Mutex: &logMu}) })
+	await := func(term uint64, isReady bool, format uint32) *route.Table {
+		r.updateAllViews(func(v *nodev1.ClusterView) { v.Term, v.Ready, v.Format = term, isReady, format })
+		r.discoverAll()
 		r.eventually(func() error {
-			if s := r.holder.Load(); s.Term != term || isReady && s.Leader == nil {
-				return fmt.Errorf("the term is %d, or there is no leader", s.Term)
+			st := r.c.Status()
+			differs := func(n control.NodeStatus) bool { return !n.HasView || n.Ready != isReady }
+			if st.Term != term || r.holder.Load().Term != term || len(st.Nodes) < 3 || slices.ContainsFunc(st.Nodes, differs) {
+				return fmt.Errorf("the status is %+v", st)
 			}
 			return nil
 		})
+		r.awaitHints()
 		return r.holder.Load()
 	}
-	starting := await(1, false, false)
-	require.Nil(t, starting.Leader)
-	require.False(t, starting.NeedsUpgrade)
-	require.True(t, await(2, true, false).NeedsUpgrade)
-	switched := await(3, true, true)
-	require.NotNil(t, switched.Leader)
-	require.False(t, switched.NeedsUpgrade)
-	require.False(t, await(4, true, false).NeedsUpgrade, "the node replays its log")
+	starting := await(1, false, 1)
+	require.Nil(t, starting.Leader, "no node can tell its protocol yet")
+	require.NoError(t, starting.Refusal())
+
+	old := await(2, true, protocol.Oldest-1)
+	require.Nil(t, old.Leader)
+	require.Empty(t, old.Followers)
+	require.ErrorIs(t, old.Refusal(), protocol.TooOld("node "+id(0)))
+	for _, n := range r.c.Status().Nodes {
+		require.Equal(t, protocol.TooOld("node "+n.ID).Error(), n.Problem)
+	}
+	logMu.Lock()
+	logged := log.String()
+	logMu.Unlock()
+	require.Equal(t, 1, strings.Count(logged, "is too old"), logged)
+
+	// The third node has yet to apply the switch.
+	for _, f := range r.nodes[:2] {
+		f.updateView(func(v *nodev1.ClusterView) { v.Format = protocol.Oldest })
+	}
+	require.NoError(t, r.awaitTable(id(0), id(1)).Refusal())
+	await(3, true, protocol.Oldest)
+	r.awaitTable(id(0), id(1), id(2))
+
+	replaying := await(4, false, 1)
+	require.NotNil(t, replaying.Leader)
+	require.NoError(t, replaying.Refusal())
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/logd-io/logd/internal/base/observe/events"
 	"github.com/logd-io/logd/internal/proxy/routing/upstream"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
+	"github.com/logd-io/logd/internal/wire/protocol"
 	"github.com/logd-io/logd/pkg/discovery"
 )
 
@@ -80,8 +81,7 @@ func (l *loop) detectRewind(m *member, v *nodev1.ClusterView) {
 		l.log.Error("the nodes are back in an earlier term: they run on older copies of their disks, and records written after those copies are lost",
 			"node", m.id, "term", v.Term, "before", m.term)
 		l.c.cfg.Events.Addf("rewound", events.Error, m.id, "is back in term %d from %d: it runs on an older copy of its disk", v.Term, m.term)
-		l.hasTopics = false
-		l.format = 0
+		l.isSupported = false
 		l.lead = leadership{}
 		l.peers = peers{}
 		l.hinted = discovery.Node{}
@@ -121,8 +121,8 @@ func (l *loop) learn(v *nodev1.ClusterView) {
 		l.log.Info("cluster found", "cluster", v.ClusterId, "node", v.NodeId)
 	}
 	l.isPinFinal = l.isPinFinal || confirmsCluster(v)
-	l.hasTopics = l.hasTopics || v.Topics
-	l.format = max(l.format, v.Format)
+	canTellProtocol := v.Ready || v.Format >= protocol.Oldest
+	l.isSupported = l.isSupported || canTellProtocol && protocol.CheckView(v) == nil
 	l.denial = v.Denial
 	l.observeLeader(v.NodeId, v.Term, v.LeaderId)
 	fromLeader := v.NodeId == v.LeaderId
@@ -158,12 +158,3 @@ func (l *loop) onNotLeader(from, leader, addr string, term uint64) {
 		l.hinted = discovery.Node{ID: leader, RPCAddr: addr}
 	}
 }
-
-const (
-	// kafkaFormat is the first format that serves Kafka's clients.
-	kafkaFormat = 4
-	// fetchByIDFormat is the first format in which every node finds the topics of Kafka's Fetch by their ids.
-	fetchByIDFormat = 5
-	// wholeConditionsFormat is the first format in which a condition on a key can cover all partitions of its topic.
-	wholeConditionsFormat = 5
-)

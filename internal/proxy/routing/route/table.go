@@ -5,6 +5,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/balance"
 )
 
@@ -34,17 +35,8 @@ type Spec struct {
 	ClusterID string
 	// OtherID is set if only nodes of another cluster respond. It is the uuid of that cluster.
 	OtherID string
-	// Topics is true if the cluster has enabled topics, so that offsets and positions differ.
-	Topics bool
-	// NeedsUpgrade is true if nodes of an older release serve the cluster in format 1. It gets no produces.
-	NeedsUpgrade bool
-	// LacksKafka is true if the cluster is known to have a format before 4, which cannot serve Kafka's clients.
-	LacksKafka bool
-	// LacksFetchByID is true if the cluster is known to have a format before 5. It may then have nodes that know the topics
-	// of Kafka's Fetch only by name.
-	LacksFetchByID bool
-	// HasWholeConditions is true if the cluster is known to have format 5, in which a condition can cover all partitions.
-	HasWholeConditions bool
+	// TooOld is set if every node that has told its protocol is too old. The table then has no leader and no followers.
+	TooOld error
 	// Term is the highest Raft term heard of.
 	Term uint64
 	// Leader leads at Term. If it is nil, no leader is known or reachable, and produces are held.
@@ -93,6 +85,15 @@ func newPicker(policy balance.Policy, nodes []Upstream) balance.Picker {
 		cs[i] = n
 	}
 	return policy.Build(cs)
+}
+
+// Refusal returns the error that every call gets while waiting for a node cannot help, and otherwise nil. The nodes are
+// then too old, or of another cluster, which only another proxy, or this one after a restart, can serve.
+func (t *Table) Refusal() error {
+	if t.OtherID != "" {
+		return apierr.OtherCluster{Served: t.ClusterID, Found: t.OtherID}
+	}
+	return t.TooOld
 }
 
 // PickReader returns the node to read from: a local follower, or else any follower, or else the leader. It leaves out

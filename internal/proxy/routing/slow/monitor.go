@@ -41,7 +41,7 @@ type Node interface {
 // Response is a node's response to a probe.
 type Response struct {
 	Position    record.Position
-	HasPosition bool // false for a node of an earlier release
+	HasPosition bool // false if the response had no readable position
 }
 
 // Follower is a follower that responds to reads, by its own description.

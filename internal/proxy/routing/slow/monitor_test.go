@@ -51,7 +51,6 @@ type node struct {
 	name     string
 	isLocal  bool
 	rate     int64 // the bytes that it sends in a second
-	isOld    bool  // it reports neither BucketWaits nor a position in a probe
 	began    time.Time
 	probes   atomic.Int64
 	open     atomic.Int64 // probes in flight
@@ -80,9 +79,6 @@ func (n *node) Probe(ctx context.Context) (slow.Response, bool) {
 	if wait.Sleep(ctx, took) != nil {
 		return slow.Response{}, false
 	}
-	if n.isOld {
-		return slow.Response{}, true
-	}
 	return slow.Response{Position: n.view().Position, HasPosition: true}, true
 }
 
@@ -94,9 +90,7 @@ func (n *node) Received() int64 { return n.rate * time.Since(n.began).Microsecon
 // view is that of a log which grows by a record each millisecond.
 func (n *node) view() slow.View {
 	v := slow.View{At: time.Now(), Position: record.Position(max(time.Since(n.began)-time.Duration(n.trail.Load()), 0).Milliseconds())}
-	if !n.isOld {
-		v.BucketWaits = new(n.bucket.Load())
-	}
+	v.BucketWaits = n.bucket.Load()
 	return v
 }
 
@@ -363,18 +357,13 @@ func TestAFollowerWhoseReadsAreSlow(t *testing.T) {
 			require.Zero(t, r.countAvoidances())
 		})
 	}
-	for name, arrange := range map[string]func(a *node){
-		"it cannot report waits for the bucket": func(a *node) { a.isOld = true },
-		"a stream fills its link":               func(a *node) { a.rate = 10 << 20 },
-	} {
-		scenario(t, "not if "+name, func(t *testing.T, a, b *node) {
-			arrange(a)
-			r := start(t, a, b)
-			r.outrun(a, 0)
-			r.after(time.Minute)
-			require.Zero(t, r.countAvoidances())
-		})
-	}
+	scenario(t, "not if a stream fills its link", func(t *testing.T, a, b *node) {
+		a.rate = 10 << 20
+		r := start(t, a, b)
+		r.outrun(a, 0)
+		r.after(time.Minute)
+		require.Zero(t, r.countAvoidances())
+	})
 }
 
 func TestProbesAreSentOnlyWhenTheyCanMatter(t *testing.T) {

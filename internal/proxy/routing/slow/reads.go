@@ -22,8 +22,8 @@ const (
 type View struct {
 	At       time.Time // when it arrived; zero: there is none
 	Position record.Position
-	// BucketWaits counts the node's waits for the bucket. It is nil for a node of an earlier release.
-	BucketWaits *uint64
+	// BucketWaits counts the node's waits for the bucket.
+	BucketWaits uint64
 }
 
 // sample is a view, with the proxy's counters for the follower at that time.
@@ -60,7 +60,7 @@ func (j *judge) judgeReads(f *follower, before, after sample, now time.Time) {
 		return
 	}
 	// The other follower may have won only because it had the records in its cache of the bucket.
-	mayHaveWaited := before.BucketWaits == nil || after.BucketWaits == nil || *before.BucketWaits != *after.BucketWaits
+	mayHaveWaited := before.BucketWaits != after.BucketWaits
 	isLinkBusy := (after.received-before.received)/reads >= bulkBytes
 	if 2*outrun <= reads || mayHaveWaited || isLinkBusy {
 		f.reads.strikes = 0

@@ -38,7 +38,7 @@ func (n *node) Stats(context.Context, *nodev1.StatsRequest) (*nodev1.StatsRespon
 	return &nodev1.StatsResponse{NodeId: n.name}, nil
 }
 
-func (n *node) Offsets(ctx context.Context, _ *nodev1.OffsetsRequest) (*nodev1.OffsetsResponse, error) {
+func (n *node) TopicOffsets(ctx context.Context, _ *nodev1.OffsetsRequest) (*nodev1.OffsetsResponse, error) {
 	n.entered <- struct{}{}
 	select {
 	case <-n.release:
@@ -57,8 +57,8 @@ func (n *node) Append(s grpc.BidiStreamingServer[nodev1.AppendRequest, nodev1.Ap
 	return nil
 }
 
-// FetchStream sends its headers and stays open.
-func (n *node) FetchStream(_ *nodev1.FetchRequest, s grpc.ServerStreamingServer[nodev1.FetchResponse]) error {
+// FetchTopicStream sends its headers and stays open.
+func (n *node) FetchTopicStream(_ *nodev1.FetchRequest, s grpc.ServerStreamingServer[nodev1.FetchResponse]) error {
 	if err := s.SendHeader(nil); err != nil {
 		return err
 	}
@@ -162,7 +162,7 @@ func TestStreamsLeaveCapacityForOtherCalls(t *testing.T) {
 		ctx, cancel := context.WithCancel(testutil.Context(t, 20*time.Second))
 		client := nodev1.NewNodeClient(n.Conn())
 		for range 600 {
-			fetch, err := client.FetchStream(ctx, &nodev1.FetchRequest{})
+			fetch, err := client.FetchTopicStream(ctx, &nodev1.FetchRequest{})
 			require.NoError(t, err)
 			_, err = fetch.Header()
 			require.NoError(t, err)
@@ -185,7 +185,7 @@ func TestLastingCallsLeaveCapacityForOthers(t *testing.T) {
 	ctx, errs := testutil.Context(t, time.Minute), make(chan error, 1100)
 	for range cap(errs) {
 		go func() {
-			_, err := nodev1.NewNodeClient(n.Conn()).Offsets(ctx, &nodev1.OffsetsRequest{}, route.LongRunningOption{})
+			_, err := nodev1.NewNodeClient(n.Conn()).TopicOffsets(ctx, &nodev1.OffsetsRequest{}, route.LongRunningOption{})
 			errs <- err
 		}()
 		select {
@@ -301,7 +301,7 @@ func BenchmarkAcquire(b *testing.B) {
 func heldCall(srv *node, n *upstream.Node) <-chan error {
 	got := make(chan error, 1)
 	go func() {
-		_, err := nodev1.NewNodeClient(n.Conn()).Offsets(context.Background(), &nodev1.OffsetsRequest{})
+		_, err := nodev1.NewNodeClient(n.Conn()).TopicOffsets(context.Background(), &nodev1.OffsetsRequest{})
 		got <- err
 	}()
 	<-srv.entered

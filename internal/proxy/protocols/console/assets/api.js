@@ -95,7 +95,6 @@ export const call = async (...args) => JSON.parse((await request(...args)).text 
 export const get = (path, params, signal) => call('GET', path, params, {signal});
 
 // list returns a page of records, and their lines. If the range has more, rest has the parameters for them.
-// isInLogOrder tells that a page of several partitions has their records in the order of the log.
 export async function list(path, params, signal, budget) {
   const {text, headers} = await request('GET', path, params, {signal, budget});
   const lines = text.split('\n').filter(Boolean);
@@ -105,7 +104,6 @@ export async function list(path, params, signal, budget) {
     records: lines.map((line) => JSON.parse(line)),
     rest: link && Object.fromEntries(new URLSearchParams(link[1])),
     topicId: headers.get('Logd-Topic-Id'),
-    isInLogOrder: headers.get('Logd-Order') === 'log',
   };
 }
 

@@ -30,7 +30,7 @@ const badgesOf = (c) => [c.paused && badge('paused', 'warn'), c.owned && badge('
   .filter(Boolean).map((each) => [' ', each]);
 
 const jobsIn = (state) => (queue) => {
-  const n = queue.jobs?.[state]; // an older leader does not count them
+  const n = queue.jobs?.[state];
   return n ? h('span', {class: state === 'dead' && 'error'}, link(number(n), pathOf('queues', queue), {state})) : n ?? '–';
 };
 

@@ -33,10 +33,7 @@ export function groupsView(view) {
 
 // groupsOfTopic shows nothing for a topic that no Kafka client reads.
 export const groupsOfTopic = ({topic, signal}) => live(signal, async () => {
-  const {groups, more} = await get('groups', {topic, n: pageSize}, signal).catch((error) => {
-    if (error.status !== 501) throw error;
-    return {groups: []}; // an older leader has none
-  });
+  const {groups, more} = await get('groups', {topic, n: pageSize}, signal);
   return groups.length > 0 && [h('h2', 'Kafka groups'), groupTable(groups, topic), pager({path: `topics/${topic}/groups`, query: {}}, more && groups.at(-1).name)];
 });
 

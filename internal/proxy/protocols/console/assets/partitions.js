@@ -1,10 +1,9 @@
 // The records of all partitions of a topic, in the order of the log. They share no offsets, so pages follow the API's links.
 
-import {list, Problem} from './api.js';
+import {list} from './api.js';
 import {h} from './dom.js';
 import {askToDownloadRecords} from './download.js';
 import {number, parseKey} from './format.js';
-import {sampleNewest} from './legacy.js';
 import {live, state} from './live.js';
 import {rowKey} from './names.js';
 import {badge, button, go, href, link, linkButton, pageSize, pager} from './parts.js';
@@ -31,10 +30,8 @@ export class PartitionScan {
     const {topic} = this.view;
     // The filter comes after the range, whose text cannot hold a binary key.
     const page = await listRows({topic, signal}, {...this.range, ...this.filter, n: pageSize - this.records.length});
-    const isSample = this.isNewest && !page.isInLogOrder;
-    this.records = isSample ? await sampleNewest(topic, this.partitions, signal) : [...this.records, ...page.records];
-    this.range = isSample ? null : page.rest;
-    this.isOrdered = page.isInLogOrder || isSample;
+    this.records = [...this.records, ...page.records];
+    this.range = page.rest;
     this.isDone = !this.range || this.records.length >= pageSize;
   }
 
@@ -48,7 +45,7 @@ export class PartitionScan {
   caption() {
     const {query, isFiltered} = this.view, all = `all ${number(this.partitions)} partitions`;
     const order = `, ${query.order === 'oldest' ? 'oldest' : 'newest'} first`;
-    return `${isFiltered ? `${number(this.records.length)} found in` : 'The records of'} ${all}${this.isOrdered ? order : ''}.`;
+    return `${isFiltered ? `${number(this.records.length)} found in` : 'The records of'} ${all}${order}.`;
   }
 
   // page shows the scan. control is the button of one that is not done.
@@ -68,7 +65,7 @@ export class PartitionScan {
 }
 
 // followPartitions asks for the topic's newest record every second, and for more when that has changed.
-export function followPartitions(view, partitions) {
+export function followPartitions(view) {
   const {topic, path, filter, isFiltered, signal} = view;
   let records = [], seen = {}, hasGap = false;
 
@@ -81,12 +78,10 @@ export function followPartitions(view, partitions) {
   }
 
   async function update() {
-    const {records: [newest], topicId, isInLogOrder} = await listRows(view, {order: 'newest', n: 1});
+    const {records: [newest], topicId} = await listRows(view, {order: 'newest', n: 1});
     if (topicId !== seen.topicId) [records, seen, hasGap] = [[], {}, false];
     const now = {topicId, key: newest && rowKey(newest), time: newest?.append_time};
-    if (!isInLogOrder && isFiltered) throw new Problem(409, {message: '', reason: 'PARTITIONED', metadata: {topic, partitions}});
-    if (!isInLogOrder) records = await sampleNewest(topic, partitions, signal);
-    else if (now.key !== seen.key) records = isFiltered ? await search() : (await listRows(view, {order: 'newest', n: followedRecords})).records;
+    if (now.key !== seen.key) records = isFiltered ? await search() : (await listRows(view, {order: 'newest', n: followedRecords})).records;
     seen = now;
   }
 

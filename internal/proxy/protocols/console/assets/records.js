@@ -62,7 +62,7 @@ function read(view) {
     if (error.reason === 'PARTITIONED' && !needsOne) {
       const partitions = Number(error.metadata.partitions);
       single.abort();
-      region.replaceChildren(query.follow ? followPartitions(view, partitions) : browse(view, new PartitionScan(view, partitions)));
+      region.replaceChildren(query.follow ? followPartitions(view) : browse(view, new PartitionScan(view, partitions)));
     }
     throw error;
   });

@@ -145,12 +145,10 @@ async function save({topic, path}, values, changes) {
   };
   if (Object.keys(changes).join() === 'compression') return announce(await send()); // it deletes nothing
   const t = await describeTopic(topic), isSet = (text) => /[1-9]/.test(text ?? '');
-  const preview = await get(`topics/${topic}/preview`, changes).catch((error) => {
-    if (error.status !== 501) throw error; // an older leader cannot count
-  });
+  const preview = await get(`topics/${topic}/preview`, changes);
   const hasOwnRetention = isSet(values.retain_age) || isSet(values.retain_size) || values.keys || t.append_only;
   const losses = [
-    ...preview ? lossesByAge(preview) : [isSet(changes.retain_age) && `Records older than ${changes.retain_age} will be deleted, even if their jobs are not due yet.`],
+    ...lossesByAge(preview),
     isSet(changes.retain_size) && `The oldest records beyond ${changes.retain_size} will be deleted${t.partitions ? ' in each partition' : ''}. The topic has ${size(t.bytes)}.`,
     !hasOwnRetention && 'The cluster’s retention will apply, and may delete records.',
     changes.keep_unfinished === false && `Retention will delete unfinished jobs too: now ${count(t.pinned_jobs ?? 0, 'pinned job')}.`,

@@ -45,7 +45,6 @@ type Cluster struct {
 	Batches   []int             // the number of records of each batch, as appended
 	Lowest    uint64            // the oldest offset of the default topic that nodes serve
 
-	Enabled           bool // the cluster has topics; false: it is in format 1
 	RefusalEndsStream bool // a planted bug: the refusal of a part ends the Append stream
 	topics            map[string]*topic
 	lastID            uint64
@@ -86,27 +85,17 @@ type Node struct {
 	OnAppend    func(*nodev1.AppendRequest) error   // before a batch is appended
 	OnAcked     func(*nodev1.AppendRequest) error   // after it was appended, before the response
 	OnFetch     func(*nodev1.FetchRequest) error
-	OnBatch     func(*nodev1.Batch) *nodev1.Batch // returns what a FetchStream sends; nil breaks the stream
+	OnBatch     func(*nodev1.Batch) *nodev1.Batch // returns what a FetchTopicStream sends; nil breaks the stream
 	NoHeartbeat bool
 	PassesTails bool          // the test responds to streams of fetches, through Next
-	NoTopics    bool          // the node lacks the methods that read named topics
-	tailsEnd    *endSignal    // ends the open FetchStreams
+	tailsEnd    *endSignal    // ends the open FetchTopicStreams
 	Metadata    []metadata.MD // the metadata of each call
 	Fetches     []*nodev1.FetchRequest
 	Appends     int // batches received
 	Streams     int // Append streams opened
-
-	// OnEnable runs in each call of EnableTopics, which fails with its error.
-	//
-	// Deprecated: No current proxy calls EnableTopics.
-	OnEnable func(*nodev1.EnableTopicsRequest) error
-	// Enables counts the calls of EnableTopics.
-	//
-	// Deprecated: No current proxy calls EnableTopics.
-	Enables int
 }
 
-// endSignal is a signal that makes FetchStreams end with a given error.
+// endSignal is a signal that makes FetchTopicStreams end with a given error.
 type endSignal struct {
 	done chan struct{}
 	err  error // set before done is closed
@@ -120,7 +109,7 @@ var ErrCut = status.Error(codes.Unavailable, "connection cut")
 // NewCluster returns a cluster without a leader. It stops with the test.
 func NewCluster(t testing.TB, ids ...string) *Cluster {
 	c := &Cluster{
-		t: t, Nodes: map[string]*Node{}, Order: ids, Enabled: true, Grew: make(chan struct{}),
+		t: t, Nodes: map[string]*Node{}, Order: ids, Grew: make(chan struct{}),
 		Producers: map[string]*Producer{}, seen: map[string][]byte{},
 		topics: map[string]*topic{defaultTopic: {id: defaultTopicID}}, lastID: defaultTopicID,
 		deleted: map[string]bool{}, refused: map[string]error{}, groups: map[string]rememberedGroup{}, finished: map[string]bool{},
@@ -189,7 +178,7 @@ func (n *Node) Thaw() {
 	})
 }
 
-// EndTails ends the open FetchStreams with err; nil is a clean end.
+// EndTails ends the open FetchTopicStreams with err; nil is a clean end.
 func (n *Node) EndTails(err error) {
 	n.Set(func() {
 		n.tailsEnd.err = err
@@ -229,7 +218,7 @@ func (c *Cluster) Elect(id string) {
 // Publish tells proxies which node leads.
 func (c *Cluster) Publish() {
 	c.Mu.Lock()
-	s := route.Spec{ClusterID: ClusterID, Topics: c.Enabled, NeedsUpgrade: !c.Enabled, Term: c.term, Nodes: map[string]route.Upstream{}, Policy: balance.NewRoundRobin()}
+	s := route.Spec{ClusterID: ClusterID, Term: c.term, Nodes: map[string]route.Upstream{}, Policy: balance.NewRoundRobin()}
 	for _, id := range c.Order {
 		s.Nodes[id] = c.Nodes[id]
 		if id == c.Leader {

@@ -1,7 +1,6 @@
 package forwardtest
 
 import (
-	"cmp"
 	"context"
 	"time"
 
@@ -18,33 +17,27 @@ import (
 type view struct {
 	c            *Cluster
 	topic        *topic
-	id           uint64 // the id of the topic, if the caller named it
+	id           uint64 // of the topic
 	lowest, next uint64 // offsets
-	position     uint64 // the node's position, or the next offset if the field positions is false
-	positions    bool   // the caller knows positions, and the cluster has enabled topics
+	position     uint64 // the node's position
 	leads, lags  bool
 	errNoLeader  error // the refusal while no node leads
 	grew         chan struct{}
 }
 
-// viewOf returns n's view of the named topic. If id is not 0, the topic must have that id. The name is empty for
-// methods whose requests name no topic.
-func (n *Node) viewOf(name string, id uint64, positions bool) (view, error) {
+// viewOf returns n's view of the named topic. If id is not 0, the topic must have that id.
+func (n *Node) viewOf(name string, id uint64) (view, error) {
 	n.Mu.Lock()
 	lag := n.Lag
 	lowest := n.Lowest
-	noTopics := n.NoTopics
 	n.Mu.Unlock()
-	if noTopics && name != "" {
-		return view{}, errNoTopics
-	}
 	c := n.c
 	c.Mu.Lock()
 	defer c.Mu.Unlock()
 	all := uint64(len(c.Records))
-	t := c.topics[cmp.Or(name, defaultTopic)]
+	t := c.topics[name]
 	v := view{
-		c: c, topic: t, position: all - min(all, lag), positions: (positions || name != "") && c.Enabled && !noTopics,
+		c: c, topic: t, position: all - min(all, lag),
 		leads: c.Leader == n.id, lags: min(all, lag) > 0, grew: c.Grew,
 	}
 	switch missing := t == nil || id != 0 && id != t.id; {
@@ -57,12 +50,7 @@ func (n *Node) viewOf(name string, id uint64, positions bool) (view, error) {
 	if t.id == defaultTopicID {
 		v.lowest = max(v.lowest, c.Lowest, lowest)
 	}
-	if name != "" {
-		v.id = t.id
-	}
-	if !v.positions {
-		v.position = v.next
-	}
+	v.id = t.id
 	if c.Leader == "" {
 		v.errNoLeader = c.notLeader()
 	}
@@ -87,11 +75,7 @@ func (v view) check(r *nodev1.FetchRequest) error {
 }
 
 func (v view) outOfRange(offset uint64) error {
-	e := apierr.OutOfRange{Offset: offset, Lowest: v.lowest, Next: v.next}
-	if !v.positions {
-		return e
-	}
-	return e.At(v.position)
+	return apierr.OutOfRange{Offset: offset, Lowest: v.lowest, Next: v.next}.At(v.position)
 }
 
 // batchStart returns the offset at which the batch with the record at offset begins. Nodes send
@@ -112,8 +96,8 @@ func (v view) batch(first, maxRecords uint64) *nodev1.Batch {
 	defer v.c.Mu.Unlock()
 	b := &nodev1.Batch{FirstOffset: first}
 	at := v.c.positionOf(v.topic, first)
-	b.Timestamp = int64(first) // the batch at offset 0 has none, as if it came from a released node
-	if v.positions && at != first {
+	b.Timestamp = int64(first) // the batch at offset 0 has none
+	if at != first {
 		b.Position = &at
 	}
 	for i := uint64(0); i < min(maxRecords, v.next-first) && v.c.positionOf(v.topic, first+i) == at+i; i++ {
@@ -144,11 +128,11 @@ func (n *Node) recordFetch(ctx context.Context, r *nodev1.FetchRequest) error {
 }
 
 // open begins a read, and returns the view or the refusal.
-func (n *Node) open(ctx context.Context, r *nodev1.FetchRequest, name string, id uint64) (view, error) {
+func (n *Node) open(ctx context.Context, r *nodev1.FetchRequest) (view, error) {
 	if err := n.recordFetch(ctx, r); err != nil {
 		return view{}, err
 	}
-	v, err := n.viewOf(name, id, r.Positions)
+	v, err := n.viewOf(r.Topic, r.TopicId)
 	if v.leads && r.MinPosition > v.position { // a node looks at the position before the topic
 		return v, apierr.PositionUnknown{Visible: v.position}
 	}
@@ -158,16 +142,8 @@ func (n *Node) open(ctx context.Context, r *nodev1.FetchRequest, name string, id
 	return v, v.check(r)
 }
 
-func (n *Node) Fetch(ctx context.Context, r *nodev1.FetchRequest) (*nodev1.FetchResponse, error) {
-	return n.fetch(ctx, r, "", 0)
-}
-
 func (n *Node) FetchTopic(ctx context.Context, r *nodev1.FetchRequest) (*nodev1.FetchResponse, error) {
-	return n.fetch(ctx, r, r.Topic, r.TopicId)
-}
-
-func (n *Node) fetch(ctx context.Context, r *nodev1.FetchRequest, name string, id uint64) (*nodev1.FetchResponse, error) {
-	v, err := n.open(ctx, r, name, id)
+	v, err := n.open(ctx, r)
 	switch {
 	case err != nil:
 		return nil, err
@@ -179,22 +155,14 @@ func (n *Node) fetch(ctx context.Context, r *nodev1.FetchRequest, name string, i
 	return nil, apierr.Behind{Visible: v.position}
 }
 
-func (n *Node) FetchStream(r *nodev1.FetchRequest, s grpc.ServerStreamingServer[nodev1.FetchResponse]) error {
-	return n.tail(r, s, "", 0)
-}
-
 func (n *Node) FetchTopicStream(r *nodev1.FetchRequest, s grpc.ServerStreamingServer[nodev1.FetchResponse]) error {
-	return n.tail(r, s, r.Topic, r.TopicId)
-}
-
-func (n *Node) tail(r *nodev1.FetchRequest, s grpc.ServerStreamingServer[nodev1.FetchResponse], name string, id uint64) error {
 	var passes bool
 	n.Set(func() { passes = n.PassesTails })
 	if passes {
 		return n.passToTest(r, s)
 	}
 	ctx := s.Context()
-	v, err := n.open(ctx, r, name, id)
+	v, err := n.open(ctx, r)
 	if err != nil {
 		return err
 	}
@@ -204,7 +172,7 @@ func (n *Node) tail(r *nodev1.FetchRequest, s grpc.ServerStreamingServer[nodev1.
 	n.Mu.Lock()
 	end := n.tailsEnd
 	n.Mu.Unlock()
-	if name != "" && at == v.next { // the caller learns the topic's id at once
+	if at == v.next { // the caller learns the topic's id at once
 		if err := s.Send(v.response()); err != nil {
 			return err
 		}
@@ -213,7 +181,7 @@ func (n *Node) tail(r *nodev1.FetchRequest, s grpc.ServerStreamingServer[nodev1.
 		if err := n.checkAlive(ctx); err != nil {
 			return err
 		}
-		v, err = n.viewOf(name, v.id, r.Positions)
+		v, err = n.viewOf(r.Topic, v.id)
 		if err != nil {
 			return err
 		}
@@ -255,26 +223,15 @@ func (n *Node) tail(r *nodev1.FetchRequest, s grpc.ServerStreamingServer[nodev1.
 	}
 }
 
-func (n *Node) Offsets(ctx context.Context, r *nodev1.OffsetsRequest) (*nodev1.OffsetsResponse, error) {
-	return n.offsets(ctx, r, "")
-}
-
 func (n *Node) TopicOffsets(ctx context.Context, r *nodev1.OffsetsRequest) (*nodev1.OffsetsResponse, error) {
-	return n.offsets(ctx, r, r.Topic)
-}
-
-func (n *Node) offsets(ctx context.Context, r *nodev1.OffsetsRequest, name string) (*nodev1.OffsetsResponse, error) {
 	if err := n.checkAlive(ctx); err != nil {
 		return nil, err
 	}
-	v, err := n.viewOf(name, 0, r.Positions)
+	v, err := n.viewOf(r.Topic, 0)
 	if err != nil {
 		return nil, err
 	}
-	resp := &nodev1.OffsetsResponse{Lowest: v.lowest, Visible: v.position, TopicId: v.id}
-	if v.next != v.position {
-		resp.Next = &v.next
-	}
+	resp := &nodev1.OffsetsResponse{Lowest: v.lowest, Visible: v.position, TopicId: v.id, Next: &v.next}
 	if r.Time != nil {
 		resp.AtTime = proto.Uint64(v.next / 2)
 	}

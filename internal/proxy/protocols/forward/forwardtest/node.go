@@ -23,9 +23,6 @@ func (c *Cluster) append(n *Node, r *nodev1.AppendRequest, maxRecord int) (*node
 	if c.Leader != n.id {
 		return nil, c.notLeader()
 	}
-	if !c.Enabled {
-		c.t.Error("a batch has made the leader switch the format")
-	}
 	c.checkParts(r)
 	p := c.Producers[string(r.ProducerId)]
 	id := fmt.Sprintf("%x/%d/%d", r.ProducerId, r.Epoch, r.FirstSequence)
@@ -95,7 +92,7 @@ func (n *Node) Append(s grpc.BidiStreamingServer[nodev1.AppendRequest, nodev1.Ap
 	n.Set(func() {
 		n.Metadata = append(n.Metadata, md)
 		n.Streams++
-		header = metadata.Pairs(record.MetadataMaxRecordSize, strconv.Itoa(cmp.Or(n.MaxRecord, record.MaxBytes)), record.MetadataLargeBatches, "true")
+		header = metadata.Pairs(record.MetadataMaxRecordSize, strconv.Itoa(cmp.Or(n.MaxRecord, record.MaxBytes)))
 		if n.OnStream != nil {
 			refused = n.OnStream(md.Get(record.MetadataPrincipal)[0])
 		}

@@ -47,9 +47,8 @@ func (c *Cluster) checkParts(r *nodev1.AppendRequest) {
 		size += len(p.Records) + stamp*int(p.Count)
 	}
 	isTooLarge := len(r.Parts) > maxParts || size > maxBytes
-	if isTooLarge || count != r.Count || len(r.Records)+len(r.RequestKey) > 0 {
-		c.t.Errorf("a batch of %d records has %d parts with %d records and %d bytes, and %d bytes outside them",
-			r.Count, len(r.Parts), count, size, len(r.Records)+len(r.RequestKey))
+	if isTooLarge || count != r.Count {
+		c.t.Errorf("a batch of %d records has %d parts with %d records and %d bytes", r.Count, len(r.Parts), count, size)
 	}
 }
 

@@ -94,8 +94,8 @@ func (l *Endless) Produce(context.Context, *logv1.ProduceRequest) (*logv1.Produc
 	return &logv1.ProduceResponse{Offset: l.Next.Add(1) - 1}, nil
 }
 
-// FetchStream sends the same batch for ever.
-func (l *Endless) FetchStream(r *nodev1.FetchRequest, s grpc.ServerStreamingServer[nodev1.FetchResponse]) error {
+// FetchTopicStream sends the same batch for ever.
+func (l *Endless) FetchTopicStream(r *nodev1.FetchRequest, s grpc.ServerStreamingServer[nodev1.FetchResponse]) error {
 	batch := bytes.Repeat(testutil.Batch(protowire.AppendBytes([]byte{0x0a}, make([]byte, l.Size))), l.Count)
 	for at := r.Offset; ; at += uint64(l.Count) {
 		if l.Pace != nil {

@@ -6,8 +6,6 @@ import (
 	"strconv"
 
 	"github.com/stretchr/testify/require"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -143,5 +141,3 @@ func (c *Cluster) TopicValues(name string) []string {
 	}
 	return vs
 }
-
-var errNoTopics = status.Error(codes.Unimplemented, "unknown method for service node.v1.Node")
