@@ -38,14 +38,14 @@ const (
 // CheckCuts returns the check for an entry that raises floors in the topic with a bare name. floors has the new ones, by the ids
 // of their partitions. None may lie beyond NextPosition, since the check cannot know later records.
 //
-// The result is nil unless the topic has keys and partitions, and the cluster has format 5. If the index stays unreadable until
+// The result is nil unless the topic has keys and partitions. If the index stays unreadable until
 // the given time, the check assumes that every key is affected.
 func (ks *Keys) CheckCuts(ctx context.Context, base string, floors map[uint64]record.Position, until time.Time) (*entry.CutCheck, error) {
 	first, err := ks.c.Find(base)
 	if errors.Is(err, ErrNotFound) {
 		return nil, nil // the state machine refuses the cut
 	}
-	if err != nil || !first.HasPartitionedKeys() || ks.c.Format() < entry.Format5 {
+	if err != nil || !first.HasPartitionedKeys() {
 		return nil, err
 	}
 	for attempt := 1; ; attempt++ {

@@ -107,12 +107,8 @@ func TestTheCutsOfOneCheckApplyTogether(t *testing.T) {
 	s.do(entry.CutCheckedTopics(cuts, []entry.CutCheck{*check}))
 	require.True(t, new(s.partition(1)).HasRecords(), "the other cut has outdated settings")
 	cuts[0].Config = rows[0].Config
-	data := entry.CutCheckedTopics(cuts, []entry.CutCheck{*check})
-	s.do(data)
+	s.do(entry.CutCheckedTopics(cuts, []entry.CutCheck{*check}))
 	require.False(t, new(s.partition(1)).HasRecords())
-	x, _, err := entry.ExtensionOf(data)
-	require.NoError(t, err)
-	require.Equal(t, entry.Format5, x.Format())
 }
 
 func TestACutWithoutAnIndexAssumesThatEveryKeyIsAffected(t *testing.T) {

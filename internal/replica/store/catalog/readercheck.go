@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/pkg/commitlog"
 )
@@ -111,9 +110,6 @@ func (r *Reader) mayMiss(index uint64) bool { return r.cleanIndex > 0 && index <
 // advanceCleanIndex notes the current entry if the reader needs no tombstone that has taken effect so far; mu is held. That is
 // so at its first page, and whenever it has passed all clean offsets. Otherwise a reader of many weeks would count as slow.
 func (r *Reader) advanceCleanIndex() {
-	if r.c.Format() < entry.Format5 { // the partitions do not store their indexes yet
-		return
-	}
 	for _, p := range r.partitions {
 		if max(p.returned, p.lowestClean) < r.c.byID[p.ID].staged.Keys.Clean {
 			return

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"iter"
 
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/replica/store/pack"
 	"github.com/logd-io/logd/internal/wire/record"
@@ -188,12 +187,8 @@ func (ks *Keys) PartitionsWithKey(base string, key []byte, own int) (numbers []i
 }
 
 // DoubtfulBefore returns the offset below which a record of t may not be the newest of its key in the whole topic. A copy needs
-// it, since it cannot see what the floors have deleted. From format 5 on, that includes a topic without keys, since its copy may
-// get some.
+// it, since it cannot see what the floors have deleted. That includes a topic without keys, since its copy may get some.
 func (ks *Keys) DoubtfulBefore(t Topic) (record.Offset, error) {
-	if !t.HasKeys() && ks.c.Format() < entry.Format5 {
-		return 0, nil
-	}
 	ks.c.mu.RLock()
 	end := machine.OverlapOf(ks.c.stagedPartitions(t.ID)).DoubtEnd
 	ks.c.mu.RUnlock()
