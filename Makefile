@@ -468,9 +468,8 @@ modules: ## check that go.mod and go.sum of our modules are tidy, and test the b
 
 ## --- compatibility promises (docs/promises.md) ---
 
-# Every importable package keeps its names and signatures. These are for applications, and keep their constants and interfaces too.
-FOR_APPLICATIONS := ./pkg/api/... ./pkg/apierr/... ./pkg/audit/... ./pkg/client/... ./pkg/commitlog/... ./pkg/vfs/... ./pkg/discovery/... ./pkg/balance/... ./pkg/devcluster/... \
-	./config ./pkg/agent ./pkg/proxy ./pkg/mirror ./pkg/tlsconf
+# The packages for applications. The others can change freely.
+FOR_APPLICATIONS := ./config ./pkg/...
 # The packages that build for Windows.
 PORTABLE := ./pkg/api/... ./pkg/apierr ./pkg/client ./pkg/balance/... ./pkg/discovery $(addprefix ./pkg/discovery/,dns static zk)
 BASELINE := test/promises/released
@@ -485,10 +484,10 @@ promises-go: $(TOOLS)/promises.stamp
 promises-proto: $(TOOLS)/gen.stamp
 	@$(BUF) breaking pkg/api --against $(BASELINE)/proto || { echo "$(BROKEN)" >&2; exit 1; }
 
-BROKEN := This was released and has to stay: docs/promises.md says what to do.
+BROKEN := This breaks programs that follow the manual: test/promises/README.md says what to do.
 
 release-baseline: promises-go ## record the current interfaces and samples of stored data as promised, for a release
-	$(TOOLS)/goapi write $(BASELINE)/go.txtar
+	$(TOOLS)/goapi write $(BASELINE)/go.txtar $(FOR_APPLICATIONS)
 	rm -rf $(BASELINE)/proto && cp -r pkg/api $(BASELINE)/proto && find $(BASELINE)/proto -name '*.go' -delete
 	LOGD_TEST_RELEASE=$(VERSION) $(GO) test -vet off -count 1 -run '^TestReleased' ./cmd/... ./test/promises/... ./test/kafka ./test/e2e
 

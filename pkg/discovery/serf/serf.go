@@ -8,10 +8,21 @@ import (
 	"github.com/logd-io/logd/pkg/discovery"
 )
 
-// Gossip is the part of a membership.Gossip that the source uses.
+// Member is one member as gossip describes it.
+type Member = membership.Member
+
+// The source lists the members that have RoleStorage and have not Left.
+const (
+	RoleStorage = membership.RoleStorage
+	Alive       = membership.Alive
+	Failed      = membership.Failed
+	Left        = membership.Left
+)
+
+// Gossip is what the source needs of a gossip pool.
 type Gossip interface {
 	// Members returns all members. The source does not change the slice.
-	Members() []membership.Member
+	Members() []Member
 	// Changes returns a channel that is closed when Members changes.
 	Changes() <-chan struct{}
 }
@@ -37,10 +48,10 @@ func (s *Source) Run(ctx context.Context, up chan<- []discovery.Node) error {
 	}
 }
 
-func nodes(members []membership.Member) []discovery.Node {
+func nodes(members []Member) []discovery.Node {
 	var set []discovery.Node
 	for _, m := range members {
-		if m.Role == membership.RoleStorage && m.State != membership.Left {
+		if m.Role == RoleStorage && m.State != Left {
 			set = append(set, discovery.Node{ID: m.ID, RPCAddr: m.RPCAddr})
 		}
 	}

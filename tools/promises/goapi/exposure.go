@@ -12,11 +12,15 @@ type exposure struct {
 	seen   map[types.Type]bool
 }
 
+func newExposure(module string) *exposure {
+	return &exposure{module: module, types: map[*types.Package]map[string]bool{}, seen: map[types.Type]bool{}}
+}
+
 // exposedNames returns the names in module that importers can reach from packages. The result has all exported
 // names of the promised packages. From other packages, it has the types that a promised package names in a
 // signature, a field, a variable or a constant, and the types that are reachable from those.
 func exposedNames(module string, packages []*types.Package) map[*types.Package]map[string]bool {
-	h := &exposure{module: module, types: map[*types.Package]map[string]bool{}, seen: map[types.Type]bool{}}
+	h := newExposure(module)
 	for _, p := range packages {
 		for _, name := range p.Scope().Names() {
 			if o := p.Scope().Lookup(name); o.Exported() {

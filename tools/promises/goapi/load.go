@@ -51,9 +51,9 @@ func load(importPaths []string) (map[string]*types.Package, error) {
 	return found, err
 }
 
-// write saves a baseline of the module's importable packages. The file is a txtar archive with one stub per package.
-func write(file string) error {
-	selected, module, err := importable([]string{"./..."})
+// write saves a baseline of the packages that match the patterns. The file is a txtar archive with one stub per package.
+func write(file string, patterns []string) error {
+	selected, module, err := importable(patterns)
 	if err != nil {
 		return err
 	}

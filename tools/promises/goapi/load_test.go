@@ -28,7 +28,7 @@ func TestTypeCheckFindsAnImportThatNeedsAnotherSystem(t *testing.T) {
 	}
 }
 
-func TestTheBaselineHoldsEveryImportablePackage(t *testing.T) {
+func TestTheBaselineHoldsTheImportablePackagesAmongThePatterns(t *testing.T) {
 	t.Chdir(t.TempDir())
 	err := os.CopyFS(".", fstest.MapFS{
 		"go.mod":                 {Data: []byte("module m\ngo 1.26\n")},
@@ -41,7 +41,7 @@ func TestTheBaselineHoldsEveryImportablePackage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := write("baseline"); err != nil {
+	if err := write("baseline", []string{"./..."}); err != nil {
 		t.Fatal(err)
 	}
 	for file, source := range map[string]string{

@@ -30,10 +30,8 @@ const Most = 5
 -- m/pkg/replica --
 package replica
 
-import "m/pkg/api/v1"
 
 type Raft interface{ Apply() }
-type Node interface{ v1.LogClient }
 type Key struct{ Topic string }
 
 func Open(Raft) error
@@ -65,10 +63,8 @@ func TestCompareFindsChangesThatBreakImporters(t *testing.T) {
 		{"Apply()", "Apply(int)", "m/pkg/replica: Raft.Apply: changed from"},
 		{"Topic string", "Topic string; Bytes []byte", "m/pkg/replica: Key: old is comparable"},
 		{"Newest = 4", "Newest int = 5", "m/pkg/replica: Newest: changed from"},
-		{"Newest = 4", "Newest = 5", ""},
-		{"Apply()", "Apply(); Barrier()", ""},
-		{"Apply()", "Apply(); v1.UserClient", ""},
-		{"Get()", "Get(); LogClient", "m/pkg/api/v1: "},
+		{"Newest = 4", "Newest = 5", "m/pkg/replica: Newest: value changed"},
+		{"Apply()", "Apply(); Barrier()", "m/pkg/replica: Raft.Barrier: added"},
 		{"package client", "package client\ntype More struct{}", ""},
 		{"Address string", "Address string; Port int", ""},
 		{"LogClient interface{ Produce(int) }", "LogClient interface{ Produce(int); Consume(int) }", ""},
@@ -79,9 +75,7 @@ func TestCompareFindsChangesThatBreakImporters(t *testing.T) {
 			if after == before {
 				t.Fatal("nothing was changed")
 			}
-			released := declare(t, before)
-			strict := exposedNames("m", []*types.Package{released["m/pkg/api/v1"], released["m/pkg/client"]})
-			broken := compare(released, declare(t, after), strict)
+			broken := compare(declare(t, before), declare(t, after))
 			if test.broken == "" && len(broken) == 0 {
 				return
 			}
@@ -89,6 +83,26 @@ func TestCompareFindsChangesThatBreakImporters(t *testing.T) {
 				t.Fatalf("got %q, want %q", broken, test.broken)
 			}
 		})
+	}
+}
+
+func TestAnInternalTypeInASignatureNeedsAnAlias(t *testing.T) {
+	const text = `
+-- m/internal/trace --
+package trace
+type Tracing struct{ Options Options }
+type Options struct{}
+-- m/pkg/agent --
+package agent
+import "m/internal/trace"
+type Deps struct{ Tracing *trace.Tracing }
+`
+	want := []string{"m/pkg/agent: Deps needs an alias for trace.Tracing"}
+	if got := unnamed(declare(t, text)); !slices.Equal(got, want) {
+		t.Fatalf("got %q, want %q", got, want)
+	}
+	if got := unnamed(declare(t, text+"type Tracing = trace.Tracing\n")); got != nil {
+		t.Fatalf("got %q despite the alias", got)
 	}
 }
 
@@ -137,7 +151,7 @@ type Kept struct{}
 		t.Fatal(made)
 	}
 	again := declare(t, made)
-	if broken := slices.Concat(compare(packages, again, out), compare(again, packages, nil)); len(broken) != 1 || broken[0] != "m/pkg/b: Kept: removed" {
+	if broken := slices.Concat(compare(packages, again), compare(again, packages)); len(broken) != 1 || broken[0] != "m/pkg/b: Kept: removed" {
 		t.Fatalf("%q\n%s", broken, made)
 	}
 }
