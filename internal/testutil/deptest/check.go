@@ -85,41 +85,41 @@ func (o Only) Check(g Graph) []string {
 	return violations
 }
 
-// May lists for each package of the module which other packages of the module it may import
-// directly. The first pattern that matches a package counts.
-type May []Row
+// Layers lists the module's folders from the top. A package may import its own layer and those below it. Of the patterns
+// that match a package, the longest gives its layer.
+type Layers [][]string
 
-// Row is one line of May.
-type Row struct {
-	Package string
-	Imports []string
-}
-
-// Check returns a message for each import that no row allows, and for each package without a row. Every package may
-// import the packages in always.
-func (m May) Check(g Graph, always []string) []string {
+// Check returns a message for each import from a higher layer, and for each package without a layer. Every package may
+// import those in always.
+func (l Layers) Check(g Graph, always ...string) []string {
 	var violations []string
 	for _, rel := range g.Ours() {
-		i := slices.IndexFunc(m, func(r Row) bool { return Match(r.Package, rel) })
-		if i < 0 {
-			violations = append(violations, rel+" is in no row of the import table: give it one there and in ARCHITECTURE.md")
+		from := l.index(rel)
+		if from < 0 {
+			violations = append(violations, rel+" is in no layer: move it into a folder that ARCHITECTURE.md shows")
 			continue
 		}
 		for _, imported := range g[Module+"/"+rel].Imports {
-			to, ours := Rel(imported)
-			if ours && !MatchAny(always, to) && !MatchAny(m[i].Imports, to) {
-				violations = append(violations, fmt.Sprintf("%s must not import %s: its row allows %s", rel, to, list(m[i].Imports)))
+			to, isOurs := Rel(imported)
+			if isOurs && !MatchAny(always, to) && l.index(to) < from {
+				violations = append(violations, fmt.Sprintf("%s must not import %s, which is in a higher layer", rel, to))
 			}
 		}
 	}
 	return violations
 }
 
-func list(patterns []string) string {
-	if len(patterns) == 0 {
-		return "nothing of ours"
+// index returns the layer of a package, or -1.
+func (l Layers) index(rel string) int {
+	found, longest := -1, 0
+	for i, patterns := range l {
+		for _, p := range patterns {
+			if length := len(strings.TrimSuffix(p, "/...")); length > longest && Match(p, rel) {
+				found, longest = i, length
+			}
+		}
 	}
-	return strings.Join(patterns, ", ")
+	return found
 }
 
 // Names returns a message for each package with one of the banned words as a path element.

@@ -66,12 +66,16 @@ func TestEveryKindOfRuleFindsItsViolations(t *testing.T) {
 			deptest.Only{Library: "lib/raft", By: []string{"c"}, Why: "why"}.Check(g),
 			[]string{"b must not import lib/raft (why)"},
 		},
-		"an import no row allows, and a package without a row": {
-			deptest.May{{Package: "a"}, {Package: "b", Imports: []string{"c"}}, {Package: "pkg/..."}, {Package: "lone"}, {Package: "d"}}.Check(g, nil),
+		"an import from a higher layer, and a package without a layer": {
+			deptest.Layers{{"b"}, {"a", "c"}, {"d", "pkg/..."}}.Check(g),
 			[]string{
-				"a must not import b: its row allows nothing of ours",
-				"c is in no row of the import table: give it one there and in ARCHITECTURE.md",
+				"a must not import b, which is in a higher layer",
+				"lone is in no layer: move it into a folder that ARCHITECTURE.md shows",
 			},
+		},
+		"a folder that lies below its parent": {
+			deptest.Layers{{"r/..."}, {"r/state/..."}}.Check(newGraph(map[string][]string{"r": {"r/state"}, "r/state": {"r/leader"}, "r/leader": nil})),
+			[]string{"r/state must not import r/leader, which is in a higher layer"},
 		},
 		"a banned package name": {
 			g.Names("util", "core"),
