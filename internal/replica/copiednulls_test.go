@@ -6,7 +6,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/internal/replica"
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/wire/record"
@@ -16,7 +15,7 @@ const usersSourceID = 7
 
 // withCopyOfUsers is withUsers for a cluster that follows otherCluster. The copy is empty and not yet bound.
 func withCopyOfUsers(t *testing.T, f func(*testing.T, compactedCluster)) {
-	withSizes(t, 1, func(cfg *replica.Config) { cfg.FirstFormat = entry.Format5 }, func(t *testing.T, sized sizedCluster) {
+	withSizes(t, 1, nil, func(t *testing.T, sized sizedCluster) {
 		c := compactedCluster{sized}
 		c.changeMirror(entry.MirrorChange{Op: entry.Follow, Patterns: []string{"users"}})
 		f(t, c)

@@ -33,10 +33,7 @@ func (r *Replica) Erase(ctx context.Context, topic string, erase manifest.Erase)
 	if err != nil {
 		return 0, err
 	}
-	switch {
-	case r.topics.Format() < entry.Format5:
-		erase.Searched = ""
-	case len(erase.Ranges) > 0 || erase.Searched != "":
+	if len(erase.Ranges) > 0 || erase.Searched != "" {
 		erase.Time = r.stamp()
 	}
 	v := machine.TooManyJobs

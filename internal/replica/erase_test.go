@@ -42,7 +42,7 @@ func TestErasingRecordsOfOlderFormats(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		c, w := bootPacked(t, 3, inFormat1), written{"default": {"<first>", "<second>"}}
 		c.produce([16]byte{1}, 0, w["default"]...)
-		require.NoError(t, c.leader().r.SwitchToFormat2())
+		require.NoError(t, c.leader().r.SwitchTo(entry.FormatTopics))
 		parts := []record.Part{{Topic: "a", Count: 1, Key: record.Key{1}, Records: replica.Framed("\x0a\x09<with id>")}}
 		withoutDigests := entry.AppendParts(entry.BeginData(nil, 1), &entry.Batch{Count: 1, Parts: parts})
 		require.NoError(t, c.leader().r.Raft().Apply(withoutDigests, 0).Error())

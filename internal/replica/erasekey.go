@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/manifest"
 	"github.com/logd-io/logd/internal/wire/record"
 )
@@ -19,10 +18,9 @@ func (r *Replica) SubmitTombstone(ctx context.Context, topic string, id uint64, 
 		return nil, err
 	}
 	now := r.stamp()
-	part := record.Part{Topic: topic, Count: 1, Records: record.AppendToBatch(nil, record.Tombstone(key, now))}
-	// From format 5 on, the mark also lets the tombstone expire as a partition's last record. Before, only an append-only
-	// topic needs it, and elsewhere it would make an erasure need format 4.
-	part.IsExempt = r.isAppendOnly(topic) || r.topics.Format() >= entry.Format5
-	part.NamesPartition = r.topics.Format() >= entry.FormatExtended
+	part := record.Part{
+		Topic: topic, NamesPartition: true, Count: 1, Records: record.AppendToBatch(nil, record.Tombstone(key, now)),
+		IsExempt: true, // an append-only topic takes it, and it may expire as a partition's last record
+	}
 	return r.Submit(Batch{Parts: []record.Part{part}, Count: 1, Timestamp: now})
 }

@@ -230,7 +230,7 @@ func (r *Replica) BootstrapInFormat1(uuid string, servers []string) error {
 	return r.Bind(uuid)
 }
 
-// SwitchToFormat2 writes the entry by which older releases enabled topics.
-func (r *Replica) SwitchToFormat2() error {
-	return r.Raft().Apply(entry.SetFormat(entry.FormatTopics, r.TopicLimits()), 0).Error()
+// SwitchTo writes the entry by which an older release has switched to a format.
+func (r *Replica) SwitchTo(format int) error {
+	return r.Raft().Apply(entry.SwitchFormat(format, r.TopicLimits(), r.stamp()), 0).Error()
 }

@@ -3,6 +3,7 @@ package replica
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -10,13 +11,15 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/logd-io/logd/internal/replica/state/entry"
+	"github.com/logd-io/logd/internal/wire/protocol"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 const (
 	// Format is the newest format of entries and checkpoints that this version reads.
-	Format = entry.NewestFormat
+	Format = protocol.Current
 	// OldestFormat is the oldest format in which this version serves clients. It migrates older ones.
-	OldestFormat = entry.FormatTables
+	OldestFormat = protocol.Oldest
 
 	// formatTimeout is how long the leader waits for a member to report its format.
 	formatTimeout = 4 * time.Second
@@ -27,7 +30,7 @@ const (
 // Upgrade permanently switches the cluster to Format, unless that has already happened. It works only on the leader,
 // also on a low disk. Unless every member reports that it reads the format, the error is a *FormatError (I29).
 func (r *Replica) Upgrade(ctx context.Context) error {
-	return r.raiseFormat(ctx, func(e *engine) error { return e.switchTo(ctx, e.term(), Format, r.checkUpgrade) })
+	return r.raiseFormat(ctx, func(e *engine) error { return e.switchTo(ctx, e.term(), r.checkUpgrade) })
 }
 
 // CheckUpgrade returns the *FormatError that Upgrade would return now, and changes nothing.
@@ -55,8 +58,8 @@ func (r *Replica) raiseFormat(ctx context.Context, attempt func(*engine) error) 
 	return err
 }
 
-// switchTo commits the switch to a format, if check accepts the members and this node still leads in the term.
-func (e *engine) switchTo(ctx context.Context, term uint64, format int, check func(context.Context, []Peer) error) error {
+// switchTo commits the switch to Format, if check accepts the members and this node still leads in the term.
+func (e *engine) switchTo(ctx context.Context, term uint64, check func(context.Context, []Peer) error) error {
 	previous := e.topics.Format()
 	var proposed raft.ApplyFuture
 	for proposed == nil {
@@ -74,7 +77,7 @@ func (e *engine) switchTo(ctx context.Context, term uint64, format int, check fu
 		}
 		// A node that has joined while the others responded might stop at the switch.
 		if slices.Equal(asked, e.peers()) {
-			proposed = e.raft.Apply(entry.SwitchFormat(format, e.wantedLimits(), e.stamp()), 0)
+			proposed = e.raft.Apply(entry.SwitchFormat(Format, e.wantedLimits(), e.stamp()), 0)
 		}
 		e.unlockConfiguration()
 	}
@@ -82,23 +85,23 @@ func (e *engine) switchTo(ctx context.Context, term uint64, format int, check fu
 		return err
 	}
 	e.logger.Info("the cluster has switched its format: older versions cannot read its data from here on",
-		"node", e.cfg.ID, "format", format, "previous", previous)
+		"node", e.cfg.ID, "format", Format, "previous", previous)
 	return nil
 }
 
 // checkUpgrade returns a *FormatError unless all members say that they read Format.
 func (s *shared) checkUpgrade(ctx context.Context, members []Peer) error {
-	refusal := s.askFormats(ctx, members, s.cfg.FormatOf, Format)
+	refusal := s.askFormats(ctx, members, Format)
 	if refusal.Old == nil && refusal.Silent == nil {
 		return nil
 	}
 	return &refusal
 }
 
-// askFormats lists the other nodes that report less than the format, and those that do not respond. ask may be nil.
-func (s *shared) askFormats(ctx context.Context, nodes []Peer, ask func(context.Context, string) (uint32, error), format int) FormatError {
+// askFormats lists the other nodes that report less than the format, and those that do not respond.
+func (s *shared) askFormats(ctx context.Context, nodes []Peer, format int) FormatError {
 	result := FormatError{Format: format}
-	if ask == nil {
+	if s.cfg.FormatOf == nil {
 		return result
 	}
 	ctx, cancel := context.WithTimeout(ctx, formatTimeout)
@@ -108,7 +111,7 @@ func (s *shared) askFormats(ctx context.Context, nodes []Peer, ask func(context.
 	errs := make([]error, len(others))
 	var asked sync.WaitGroup
 	for i, p := range others {
-		asked.Go(func() { formats[i], errs[i] = ask(ctx, p.ID) })
+		asked.Go(func() { formats[i], errs[i] = s.cfg.FormatOf(ctx, p.ID) })
 	}
 	asked.Wait()
 	for i, p := range others {
@@ -121,7 +124,7 @@ func (s *shared) askFormats(ctx context.Context, nodes []Peer, ask func(context.
 	return result
 }
 
-// checkJoiner returns a *TooOldError if the node says that it cannot read the cluster's format. A node that does not
+// checkJoiner returns the error of tooOld if the node says that it cannot read the cluster's format. A node that does not
 // respond passes, since gossip may not have brought its address yet. The caller has locked the configuration.
 func (e *engine) checkJoiner(ctx context.Context, id string) error {
 	if e.topics.Format() < Format {
@@ -132,22 +135,44 @@ func (e *engine) checkJoiner(ctx context.Context, id string) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, joinerTimeout)
 	defer cancel()
-	if refusal := e.askFormats(ctx, []Peer{{ID: id}}, e.cfg.FormatOf, e.topics.Format()); refusal.Old != nil {
-		return &TooOldError{ID: id, Format: refusal.Format}
+	if refusal := e.askFormats(ctx, []Peer{{ID: id}}, e.topics.Format()); refusal.Old != nil {
+		return tooOld(id, refusal.Format)
 	}
 	return nil
+}
+
+// tooOld refuses a node that cannot read the cluster's format.
+func tooOld(id string, format int) error {
+	if format == OldestFormat {
+		return protocol.TooOld(id)
+	}
+	return &TooOldError{ID: id, Format: format}
+}
+
+// requireFormat refuses an entry that needs a newer format than the cluster has (I29). Until the switch, members may run the
+// previous release, and the operator may go back to it. what names the entry for a person.
+func (e *engine) requireFormat(ctx context.Context, needed int, what fmt.Stringer) error {
+	if e.topics.Format() >= needed {
+		return nil
+	}
+	// A follower or a new leader may not have applied the switch yet.
+	if _, err := e.readIndex(ctx); err != nil || e.topics.Format() >= needed {
+		return err
+	}
+	return apierr.Precondition{Why: fmt.Sprintf("%q needs format %d, and this cluster has format %d: upgrade all its nodes, and run logd operator upgrade",
+		what, needed, e.topics.Format())}
 }
 
 // firstFormat returns the newest format, up to Config.FirstFormat, that no founder is known to lack. A silent founder
 // does not lower it: the cluster would keep the older format long after that node has started.
 func (s *shared) firstFormat(ctx context.Context, founders []Peer) (int, error) {
 	for format := max(s.cfg.FirstFormat, s.topics.MinFormat); ; format-- {
-		refusal := s.askFormats(ctx, founders, s.cfg.FormatOf, format)
+		refusal := s.askFormats(ctx, founders, format)
 		switch {
 		case refusal.Old == nil:
 			return format, context.Cause(ctx)
 		case format == s.topics.MinFormat:
-			return 0, &TooOldError{ID: refusal.Old[0], Format: format}
+			return 0, tooOld(refusal.Old[0], format)
 		}
 	}
 }

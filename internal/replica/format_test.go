@@ -28,10 +28,10 @@ func reporting(format *atomic.Uint32) func(*replica.Config) {
 	}
 }
 
-// beforeTheSwitch adds inFormat1 to a configuration, for a test of the switch to a newer format.
+// beforeTheSwitch makes a cluster begin in the format of the previous release.
 func beforeTheSwitch(conf func(*replica.Config)) func(*replica.Config) {
 	return func(cfg *replica.Config) {
-		inFormat1(cfg)
+		cfg.FirstFormat = replica.OldestFormat
 		conf(cfg)
 	}
 }
@@ -39,7 +39,7 @@ func beforeTheSwitch(conf func(*replica.Config)) func(*replica.Config) {
 // A member reports one number for both.
 func TestTheNewestFormatIsTheProtocolNumber(t *testing.T) {
 	t.Parallel()
-	require.Equal(t, protocol.Current, entry.NewestFormat)
+	require.Equal(t, replica.Format, entry.NewestFormat)
 }
 
 // I29.
@@ -52,8 +52,9 @@ func TestUpgradeNeedsEveryMember(t *testing.T) {
 		require.ErrorAs(t, r.Upgrade(ctx), &refusal)
 		require.Len(t, refusal.Silent, 2)
 
-		format.Store(2)
-		require.NoError(t, r.SwitchToFormat2())
+		format.Store(replica.OldestFormat - 1)
+		require.Equal(t, protocol.TooOld(oldNode), r.AddNonvoter(ctx, oldNode))
+		format.Store(replica.OldestFormat)
 		require.NoError(t, r.CreateTopic(ctx, "a", record.TopicConfig{}, 0))
 		require.NoError(t, r.AddNonvoter(ctx, nodeID(4)), "it reads the cluster's format")
 		require.ErrorAs(t, r.Upgrade(ctx), &refusal)
@@ -65,7 +66,7 @@ func TestUpgradeNeedsEveryMember(t *testing.T) {
 		r.SetTopicLimits(replica.TopicLimits{Max: 7, Queues: 10})
 		time.Sleep(3 * time.Second)
 		require.EqualValues(t, 7, r.Topics().Limits().Max)
-		require.Equal(t, 2, r.Topics().Format(), "neither a check nor a new limit switches")
+		require.Equal(t, replica.OldestFormat, r.Topics().Format(), "neither a check nor a new limit switches")
 
 		require.NoError(t, r.Upgrade(ctx))
 		require.NoError(t, s.submitPart(forTopic("a", "x")).Err)
@@ -74,7 +75,7 @@ func TestUpgradeNeedsEveryMember(t *testing.T) {
 			require.Equal(t, replica.Format, n.r.Topics().Format())
 			require.Equal(t, entry.Counts{Topics: 7, Cursors: 120_000, Queues: 8}, n.r.Topics().Limits().Share)
 		}
-		format.Store(2)
+		format.Store(replica.OldestFormat)
 		require.Equal(t, &replica.TooOldError{ID: oldNode, Format: replica.Format}, r.AddNonvoter(ctx, oldNode))
 		require.NoError(t, r.Upgrade(ctx), "a repeated call asks nobody")
 		format.Store(0)
@@ -85,8 +86,7 @@ func TestUpgradeNeedsEveryMember(t *testing.T) {
 // I29.
 func TestAJoinSeesAnUpgradeInFlight(t *testing.T) {
 	t.Parallel()
-	withPausableLeaderIn(t, entry.FormatLog, func(t *testing.T, o *pausableLeader) {
-		require.NoError(t, o.SwitchToFormat2())
+	withPausableLeaderIn(t, replica.OldestFormat, func(t *testing.T, o *pausableLeader) {
 		upgraded := o.begin(func() error { return o.Upgrade(t.Context()) })
 		err := o.finish(func() error { return o.AddNonvoter(t.Context(), oldNode) })
 		require.NoError(t, <-upgraded)
@@ -104,8 +104,8 @@ func TestANewClusterNeverBeginsInAnOldFormat(t *testing.T) {
 			c.add(id).start()
 		}
 		first := c.node(ids[0]).r
-		format.Store(2)
-		require.Equal(t, &replica.TooOldError{ID: ids[1], Format: replica.OldestFormat}, first.Bootstrap(t.Context(), testCluster, ids))
+		format.Store(replica.OldestFormat - 1)
+		require.Equal(t, protocol.TooOld(ids[1]), first.Bootstrap(t.Context(), testCluster, ids))
 		require.False(t, first.HasState())
 
 		format.Store(0) // the other founders are silent
@@ -114,10 +114,19 @@ func TestANewClusterNeverBeginsInAnOldFormat(t *testing.T) {
 	})
 }
 
+func TestAFounderOfThePreviousReleaseLowersTheFirstFormat(t *testing.T) {
+	t.Parallel()
+	testutil.Bubble(t, func(t *testing.T) {
+		var format atomic.Uint32
+		format.Store(replica.OldestFormat)
+		require.Equal(t, replica.OldestFormat, boot(t, 3, reporting(&format)).leader().r.Topics().Format())
+	})
+}
+
 func TestUpgradeWorksOnLowDisks(t *testing.T) {
 	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
-		d := bootDisksIn(t, entry.FormatLog)
+		d := bootDisksIn(t, replica.OldestFormat)
 		defer d.close()
 		for _, n := range d.up() {
 			d.setFree(n, diskReserve/3)

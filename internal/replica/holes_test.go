@@ -254,7 +254,7 @@ func TestTheDefaultTopicIsCompactedAcrossFormats(t *testing.T) {
 		r := s.leader().r
 		_, err := s.leader().submitAndWait(replica.WithRecords(replica.Batch{Count: 4}, replica.Framed(keyedRecord("a", "v"), keyedRecord("b", "v"), keyedRecord("a", "v"), keyedRecord("a", "v"))))
 		require.NoError(t, err)
-		require.NoError(t, r.SwitchToFormat2())
+		require.NoError(t, r.SwitchTo(entry.FormatTopics))
 		require.NoError(t, r.CreateTopic(t.Context(), "other", record.TopicConfig{}, 0))
 		s.put("a c")
 		require.NoError(t, r.Upgrade(t.Context()))

@@ -13,7 +13,6 @@ import (
 
 	"github.com/logd-io/logd/internal/base/wait"
 	"github.com/logd-io/logd/internal/replica"
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/manifest"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/wire/record"
@@ -98,18 +97,6 @@ func TestTombstonesWithinAKafkaBatchAreCompactedAndErased(t *testing.T) {
 		res, err := p.Result()
 		require.NoError(t, err)
 		require.NoError(t, res.Parts[0].Err, "an erasure means partition 0")
-	})
-}
-
-// I29.
-func TestTheGateRefusesACopiedTombstoneWithHeaders(t *testing.T) {
-	t.Parallel()
-	testutil.Bubble(t, func(t *testing.T) {
-		r := boot(t, 1, func(cfg *replica.Config) { cfg.FirstFormat = entry.FormatTables }).leader().r
-		tombstone := record.AppendHeader(record.Tombstone([]byte("k"), 1), "by", "ann")
-		copied := record.Batch{Count: 1, Records: record.AppendToBatch(nil, tombstone)}
-		err := r.Copy(t.Context(), "00000000-0000-4000-8000-000000000001", []entry.CopiedBatch{{Topic: "k", Batch: copied}})
-		require.ErrorAs(t, err, new(*replica.UpgradeError))
 	})
 }
 

@@ -9,7 +9,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/replica"
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/manifest"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/wire/record"
@@ -19,7 +18,6 @@ func TestPacksWithTheLargestRecordsAreCompactedAndRepaired(t *testing.T) {
 	testutil.Heavy(t)
 	t.Parallel()
 	configure := func(cfg *replica.Config) {
-		cfg.FirstFormat = entry.Format5
 		cfg.ScrubRate = 1 << 20
 	}
 	withSizes(t, 3, configure, func(t *testing.T, sized sizedCluster) {

@@ -30,7 +30,7 @@ const largeIndex = 36_000
 // largeState is a state of more than raftstore.SmallBytes, at the entry largeIndex of term 1.
 var largeState = sync.OnceValues(func() ([]byte, uint64) {
 	m := machine.NewAt(testCluster, 2, 1, 0)
-	data := entry.SetFormat(entry.FormatTables, entry.Limits{Max: largeIndex, Cursors: 1, PerMinute: largeIndex})
+	data := entry.SetFormat(replica.Format, entry.Limits{Max: largeIndex, Cursors: 1, PerMinute: largeIndex})
 	for m.Applied < largeIndex {
 		if _, err := m.Apply(m.Applied+1, 1, false, data, new(machine.Result)); err != nil {
 			panic(err)
@@ -129,7 +129,7 @@ func TestAFollowerInstallsAndRepairsALargeState(t *testing.T) {
 		require.Empty(t, v.Findings)
 		state, err := o.State(v.Next.Commit)
 		require.NoError(t, err)
-		require.Equal(t, entry.FormatTables, state.Format)
+		require.Equal(t, replica.Format, state.Format)
 		require.Contains(t, state.Tables, offline.Table{Name: "topics", Rows: largeIndex - 2})
 	})
 }

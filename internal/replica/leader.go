@@ -63,7 +63,7 @@ func (e *engine) Confirm(ctx context.Context, term uint64) error {
 
 // Propose implements lead.Node.
 func (e *engine) Propose(ctx context.Context, data []byte, op string) (machine.Verdict, error) {
-	if err := e.gateEntry(ctx, data); err != nil {
+	if err := e.awaitMigration(ctx); err != nil {
 		return 0, err
 	}
 	return e.awaitVerdict(ctx, e.raft.Apply(data, 0), op)

@@ -1,11 +1,6 @@
 package replica
 
-import (
-	"context"
-	"errors"
-
-	"github.com/logd-io/logd/internal/wire/record"
-)
+import "github.com/logd-io/logd/internal/wire/record"
 
 // LegacyBatch returns a batch with one part for the default topic, in the layout that needs no topics.
 func LegacyBatch(count uint32, records []byte, timestamp int64) Batch {
@@ -14,9 +9,3 @@ func LegacyBatch(count uint32, records []byte, timestamp int64) Batch {
 		Parts: []record.Part{{Topic: record.DefaultTopic, Count: count, Records: records}},
 	}
 }
-
-// EnableTopics does nothing, since every format that this version serves has topics.
-func (r *Replica) EnableTopics(context.Context) error { return nil }
-
-// ErrTopicsDisabled is never returned. It stays for programs that test for it.
-var ErrTopicsDisabled = errors.New("topics are not enabled in this cluster")

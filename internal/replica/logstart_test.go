@@ -73,7 +73,7 @@ func TestMigrationBeginsThoughTheOldestRecordsExpireSoon(t *testing.T) {
 			cfg.Clock = func() time.Time { return time.Now().Add(23*time.Hour + 30*time.Minute) }
 		})
 		l := c.leader().r
-		require.NoError(t, l.SwitchToFormat2())
+		require.NoError(t, l.SwitchTo(entry.FormatTopics))
 		written{}.write(c, 10, manyTopics()...)
 		require.NoError(t, l.Upgrade(t.Context()))
 		time.Sleep(20 * time.Second)

@@ -30,7 +30,7 @@ func (r *Replica) Peers() []Peer {
 
 // AddNonvoter adds a node to the configuration: it gets the log and has no vote. A node that is already a
 // member keeps its role. A name that has another id in the configuration is refused with *NameTakenError,
-// and a node that could not read the cluster's format with *TooOldError.
+// and a node that could not read the cluster's format with *TooOldError or protocol.TooOld.
 func (r *Replica) AddNonvoter(ctx context.Context, id string) error {
 	return r.changeConfiguration(ctx, "add non-voter", id, func(e *engine) (raft.Future, error) {
 		peers := e.peers()

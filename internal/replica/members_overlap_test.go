@@ -10,11 +10,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/replica"
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/testutil"
 )
 
-// oldNode is the only node in this file's tests whose version does not support topics.
+// oldNode is the only node in this file's tests that runs the previous release.
 const oldNode = "old.0000000a"
 
 // pausableLeader is the leader of three voters. A test can make it wait while it stores entries.
@@ -40,7 +39,7 @@ func withPausableLeaderIn(t *testing.T, format int, test func(*testing.T, *pausa
 			cfg.FirstFormat = format
 			cfg.FormatOf = func(_ context.Context, id string) (uint32, error) {
 				if id == oldNode {
-					return 1, nil
+					return replica.OldestFormat, nil
 				}
 				return replica.Format, nil
 			}
@@ -116,7 +115,7 @@ func TestACallerCanGiveUpBehindAnotherChange(t *testing.T) {
 // I29.
 func TestTheFormatStaysWhileAnOldNodeIsJoining(t *testing.T) {
 	t.Parallel()
-	withPausableLeaderIn(t, entry.FormatLog, func(t *testing.T, o *pausableLeader) {
+	withPausableLeaderIn(t, replica.OldestFormat, func(t *testing.T, o *pausableLeader) {
 		joined := o.begin(func() error { return o.AddNonvoter(t.Context(), oldNode) })
 		upgraded := o.begin(func() error { return o.Upgrade(t.Context()) })
 		time.Sleep(300 * time.Millisecond) // heartbeats confirm the leader, which then asks the members
@@ -129,7 +128,7 @@ func TestTheFormatStaysWhileAnOldNodeIsJoining(t *testing.T) {
 // Only a cluster that can still switch its format commits a barrier before a join.
 func TestAJoinWithoutEffectWritesNoEntry(t *testing.T) {
 	t.Parallel()
-	for _, format := range []int{entry.FormatLog, replica.Format} {
+	for _, format := range []int{replica.OldestFormat, replica.Format} {
 		withPausableLeaderIn(t, format, func(t *testing.T, o *pausableLeader) {
 			last := o.Stats().LastIndex
 			require.NoError(t, o.AddNonvoter(t.Context(), nodeID(2)))

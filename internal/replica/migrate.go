@@ -13,6 +13,7 @@ import (
 )
 
 // Data of a format below OldestFormat is replayed, but never served. The first leader switches it with one entry (I38).
+// That entry leads straight to Format, since the switch to format 5 would delete the keys whose newest value is null.
 // No node may convert its own log at its start: the nodes' tails differ, and only Raft decides which of them counts.
 
 // migrationPeriod is the pause between two checks of the members while the switch is pending.
@@ -39,7 +40,7 @@ func (e *engine) migrate(ctx context.Context, term uint64) bool {
 		if !e.isLeaderIn(term) {
 			return false
 		}
-		err := e.switchTo(ctx, term, OldestFormat, e.checkMigration)
+		err := e.switchTo(ctx, term, e.checkMigration)
 		if err == nil {
 			break
 		}
@@ -79,7 +80,7 @@ func (e *engine) explainMigration() {
 
 // checkMigration returns why the cluster must not switch yet, and shows that in the log and the View.
 func (e *engine) checkMigration(ctx context.Context, members []Peer) error {
-	err := judgeMigration(e.topics.Format(), votersOf(members), e.askFormats(ctx, members, e.cfg.OldestFormatOf, OldestFormat))
+	err := judgeMigration(e.topics.Format(), votersOf(members), e.askFormats(ctx, members, Format))
 	why := ""
 	if err != nil && ctx.Err() == nil {
 		why = err.Error()
@@ -115,9 +116,9 @@ type olderMembersError struct {
 func (e *olderMembersError) Error() string {
 	if e.areSilent {
 		return fmt.Sprintf("the data has format %d, and its switch to format %d needs a majority of the voters to run this release; no response from %s",
-			e.format, OldestFormat, strings.Join(e.ids, ", "))
+			e.format, Format, strings.Join(e.ids, ", "))
 	}
 	return fmt.Sprintf("the cluster has format %d, which this release does not serve, and an older release runs on %s; nothing was changed. "+
-		"Either stop all nodes and start them with this release, or, without downtime, first upgrade all nodes to v0.3.0 and run logd operator upgrade",
+		"Either stop all nodes and start them with this release, or, without downtime, first upgrade all nodes to v0.5.0 and run its logd operator upgrade",
 		e.format, strings.Join(e.ids, ", "))
 }

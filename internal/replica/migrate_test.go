@@ -15,7 +15,6 @@ import (
 
 	"github.com/logd-io/logd/internal/replica"
 	"github.com/logd-io/logd/internal/replica/state/entry"
-	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/faultfs"
@@ -27,6 +26,7 @@ type oldCluster struct {
 	*cluster
 	format   int
 	written  written
+	users    histories   // of the topic "users", from format 3 on
 	upgraded sync.Map    // the ids of the nodes that run this release
 	isMute   atomic.Bool // no node reports its release
 	adjust   func(*replica.Config)
@@ -34,14 +34,20 @@ type oldCluster struct {
 
 // withOldCluster runs test in virtual time, for each old format.
 func withOldCluster(t *testing.T, test func(*testing.T, *oldCluster)) {
-	for _, format := range []int{entry.FormatLog, entry.FormatTopics} {
+	for _, format := range []int{entry.FormatLog, entry.FormatTopics, entry.FormatTables, entry.FormatExtended} {
 		t.Run(fmt.Sprint("format ", format), func(t *testing.T) {
 			testutil.Bubble(t, func(t *testing.T) {
 				o := &oldCluster{format: format, written: written{record.DefaultTopic: numbered(0, 10)}}
 				o.cluster = newCluster(t, o.configure)
 				o.bootSettled(3)
-				if format == entry.FormatTopics {
+				if format >= entry.FormatTopics {
 					o.written.write(o.cluster, 3, "orders", record.DefaultTopic)
+				}
+				if format >= entry.FormatTables {
+					c := compactedCluster{sized(o.cluster)}
+					c.create("users", record.TopicConfig{Keys: record.KeysNewest})
+					c.write("ann", "ann=", "bob=", "-bob")
+					o.users = histories{"ann": {1}, "bob": nil}
 				}
 				o.awaitEqual()
 				require.NoError(t, o.leader().r.Checkpoint()) // one node restores an old checkpoint, and two replay the log
@@ -56,14 +62,14 @@ func (o *oldCluster) configure(cfg *replica.Config) {
 	if _, isNew := o.upgraded.Load(self); !isNew {
 		cfg.FirstFormat = o.format
 	}
-	cfg.OldestFormatOf = func(_ context.Context, id string) (uint32, error) {
+	cfg.FormatOf = func(_ context.Context, id string) (uint32, error) {
 		if o.isMute.Load() || o.reach(self, id) == nil {
 			return 0, errors.New("connection refused")
 		}
 		if _, isNew := o.upgraded.Load(id); !isNew {
-			return 0, nil
+			return replica.OldestFormat, nil
 		}
-		return replica.OldestFormat, nil
+		return replica.Format, nil
 	}
 	if o.adjust != nil {
 		o.adjust(cfg)
@@ -95,6 +101,7 @@ func (o *oldCluster) requireMigrated() {
 	for topic := range o.written {
 		o.written.requireOn(o.cluster, topic, 0)
 	}
+	o.users.requireOn(o.cluster, "users")
 }
 
 // requireNotServing checks that n has changed nothing, and serves neither reads nor writes.
@@ -105,7 +112,6 @@ func (o *oldCluster) requireNotServing(n *node, why string) {
 	require.Regexp(o.t, why, v.Migration)
 	_, err := n.r.Topics().Find(record.DefaultTopic)
 	require.ErrorIs(o.t, err, catalog.ErrRestoring)
-	require.Equal(o.t, machine.MaxTopicBytes, n.r.Topics().Usage().MaxStateBytes)
 
 	last := n.r.Stats().LastIndex
 	_, err = n.r.Submit(forTopic("orders", "x"))
@@ -142,7 +148,7 @@ func TestANewNodeAmongOlderMembersChangesNothing(t *testing.T) {
 		for _, n := range newer {
 			o.upgrade(n)
 			time.Sleep(10 * time.Second)
-			o.requireNotServing(n, older.id+".*stop all nodes.*v0.3.0")
+			o.requireNotServing(n, older.id+".*stop all nodes.*v0.5.0")
 
 			term := n.r.View().Term
 			require.NoError(t, o.leader().r.Transfer(t.Context(), n.id))
@@ -162,7 +168,10 @@ func TestANewNodeServesOnceAnOlderLeaderHasSwitched(t *testing.T) {
 	withOldCluster(t, func(t *testing.T, o *oldCluster) {
 		o.upgrade(o.followers()[0])
 		time.Sleep(10 * time.Second)
-		require.NoError(t, o.leader().r.Upgrade(t.Context()))
+		require.NoError(t, o.leader().r.SwitchTo(entry.Format5))
+		if o.users != nil {
+			o.users["ann"] = nil // the operator has confirmed that
+		}
 		o.awaitEqual()
 		o.requireMigrated()
 	})
@@ -223,9 +232,9 @@ func TestACheckThatOutlastsItsTermSwitchesNothing(t *testing.T) {
 		responds := make(chan struct{})
 		o.adjust = func(cfg *replica.Config) {
 			cfg.Logger = hclog.New(&hclog.LoggerOptions{Output: &log})
-			cfg.OldestFormatOf = func(context.Context, string) (uint32, error) {
+			cfg.FormatOf = func(context.Context, string) (uint32, error) {
 				<-responds
-				return replica.OldestFormat, nil
+				return replica.Format, nil
 			}
 		}
 		o.upgrade(o.up()...)

@@ -31,6 +31,9 @@ func (r *Replica) ChangeMirror(ctx context.Context, c entry.MirrorChange) (machi
 	if err := e.awaitMigration(ctx); err != nil {
 		return 0, err
 	}
+	if err := e.requireFormat(ctx, c.NeededFormat(), &c); err != nil {
+		return 0, err
+	}
 	if c.DeletesTopics() {
 		c.Restore.Time = r.stamp()
 	}
@@ -79,7 +82,7 @@ func (r *Replica) Copy(ctx context.Context, source string, batches []entry.Copie
 	if err != nil {
 		return err
 	}
-	if err := e.gateEntry(ctx, data); err != nil {
+	if err := e.awaitMigration(ctx); err != nil {
 		return err
 	}
 	if err := checkAgainstReserve(batches, r.reserve.MaxKafkaBytes()); err != nil {

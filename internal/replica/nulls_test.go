@@ -117,7 +117,7 @@ func TestEarlierNullValuesBecomeTombstones(t *testing.T) {
 	t.Parallel()
 	for _, mode := range []record.KeyMode{record.NoKeys, record.KeysHistory} {
 		t.Run(mode.String(), func(t *testing.T) {
-			withUsers(t, 3, entry.Format5, mode, func(t *testing.T, c compactedCluster) {
+			withUsers(t, 3, replica.Format, mode, func(t *testing.T, c compactedCluster) {
 				c.write("ann", "ann=", "bob", "eve=", "eve")
 				c.compactNow("")
 				c.write("bob=", "joe")
@@ -148,7 +148,7 @@ func TestEarlierNullValuesBecomeTombstones(t *testing.T) {
 
 func TestLookupsNeedNoNewKeyFiles(t *testing.T) {
 	t.Parallel()
-	withUsers(t, 1, entry.Format5, record.KeysHistory, func(t *testing.T, c compactedCluster) {
+	withUsers(t, 1, replica.Format, record.KeysHistory, func(t *testing.T, c compactedCluster) {
 		c.write("ann", "ann=", "bob")
 		c.compactNow("")
 		topics := c.leader().r.Topics()
@@ -169,7 +169,7 @@ func TestLookupsNeedNoNewKeyFiles(t *testing.T) {
 
 func TestANativeNullValueDeletesItsKeyAtOnce(t *testing.T) {
 	t.Parallel()
-	withUsers(t, 1, entry.Format5, record.KeysNewest, func(t *testing.T, c compactedCluster) {
+	withUsers(t, 1, replica.Format, record.KeysNewest, func(t *testing.T, c compactedCluster) {
 		c.write("ann", "ann=")
 		c.requireShown("vt")
 		_, err := c.appendGroup(keyedPart("users", "ann", "v", &record.KeyCondition{Expect: record.ExpectPresent}))
@@ -181,7 +181,7 @@ func TestANativeNullValueDeletesItsKeyAtOnce(t *testing.T) {
 
 func TestTombstonesStayButNewNullValuesDeleteNothingWithAHistory(t *testing.T) {
 	t.Parallel()
-	withUsers(t, 1, entry.Format5, record.KeysHistory, func(t *testing.T, c compactedCluster) {
+	withUsers(t, 1, replica.Format, record.KeysHistory, func(t *testing.T, c compactedCluster) {
 		c.write("ann", "ann=", "bob")
 		c.compactNow("")
 		c.setKeys(record.KeysNewest)
@@ -199,7 +199,7 @@ func TestTombstonesStayButNewNullValuesDeleteNothingWithAHistory(t *testing.T) {
 // K2
 func TestAReaderFromTheTimeOfTheHistoryLearnsOfAMissedNullValue(t *testing.T) {
 	t.Parallel()
-	withUsers(t, 1, entry.Format5, record.KeysHistory, func(t *testing.T, c compactedCluster) {
+	withUsers(t, 1, replica.Format, record.KeysHistory, func(t *testing.T, c compactedCluster) {
 		c.write("ann", "ann=", "bob", "-bob")
 		c.compactNow("users")
 		time.Sleep(2 * nullAge)
@@ -225,7 +225,7 @@ func TestAReaderFromTheTimeOfTheHistoryLearnsOfAMissedNullValue(t *testing.T) {
 
 func TestAnErasureKeepsWhatANullValueWasAtThatTime(t *testing.T) {
 	t.Parallel()
-	withUsers(t, 3, entry.Format5, record.KeysHistory, func(t *testing.T, c compactedCluster) {
+	withUsers(t, 3, replica.Format, record.KeysHistory, func(t *testing.T, c compactedCluster) {
 		erase := func(offset record.Offset) error {
 			_, err := c.leader().r.Erase(t.Context(), "users", manifest.Erase{Ranges: []manifest.Range{{From: offset, To: offset + 1}}})
 			return err
@@ -255,7 +255,7 @@ func TestTheSwitchToFormat5MakesTombstones(t *testing.T) {
 		c.write("joe")
 		c.compactNow("users")
 
-		require.NoError(t, c.leader().r.Upgrade(t.Context()))
+		require.NoError(t, c.leader().r.SwitchTo(entry.Format5))
 		histories{"ann": nil, "bob": {2}}.requireOn(c.cluster, "users")
 		time.Sleep(nullAge / 2)
 		c.requireShown(".tv.v")
@@ -266,7 +266,7 @@ func TestTheSwitchToFormat5MakesTombstones(t *testing.T) {
 
 func TestTheLastRecordStaysUntilAnotherFollows(t *testing.T) {
 	t.Parallel()
-	withUsers(t, 3, entry.Format5, record.KeysNewest, func(t *testing.T, c compactedCluster) {
+	withUsers(t, 3, replica.Format, record.KeysNewest, func(t *testing.T, c compactedCluster) {
 		c.write("ann", "bob", "-eve", "-bob")
 		c.compactNow("users")
 		time.Sleep(2 * nullAge)
@@ -310,7 +310,7 @@ func TestAnErasedKeyDoesNotStayAsTheLastRecord(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withUsers(t, 1, entry.Format5, record.KeysNewest, func(t *testing.T, c compactedCluster) {
+			withUsers(t, 1, replica.Format, record.KeysNewest, func(t *testing.T, c compactedCluster) {
 				c.write("ann", "<secret>")
 				erase(c)
 				c.compactNow("users")

@@ -87,7 +87,7 @@ func stopWithTopicsIn(t *testing.T, format, floor int) (s stoppedTopics) {
 		submit(replica.LegacyBatch(2, part("default").Records, 0))
 	}
 	if format == entry.FormatLog {
-		require.NoError(t, n.r.SwitchToFormat2())
+		require.NoError(t, n.r.SwitchTo(entry.FormatTopics))
 	}
 	ages := map[string]time.Duration{"aged": 100 * time.Hour, "empty": time.Hour}
 	for name, age := range ages {

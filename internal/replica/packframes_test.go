@@ -11,7 +11,6 @@ import (
 
 	"github.com/logd-io/logd/internal/base/compressed"
 	"github.com/logd-io/logd/internal/replica"
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/store/bucket/buckettest"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/replica/store/pack"
@@ -119,21 +118,18 @@ func TestABucketKeepsFramesUntilARecordInThemIsErased(t *testing.T) {
 }
 
 // Two batches of 20 KiB share a chunk, unless each brings its frame from the log.
-func TestPacksAreSplitAndReuseFramesOnlyFromFormat5On(t *testing.T) {
+func TestPacksAreSplitAndReuseFrames(t *testing.T) {
 	t.Parallel()
 	for name, want := range map[string]struct {
-		format      int
 		compression record.Compression
-		isSplit     bool
 		count       uint64
 	}{
-		"format 4":   {format: entry.FormatExtended, count: 2},
-		"plain":      {format: entry.Format5, isSplit: true, count: 2},
-		"compressed": {format: entry.Format5, compression: record.Zstd, isSplit: true, count: 1},
+		"plain":      {count: 2},
+		"compressed": {compression: record.Zstd, count: 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			testutil.Bubble(t, func(t *testing.T) {
-				c := bootPacked(t, 3, func(cfg *replica.Config) { cfg.FirstFormat = want.format })
+				c := bootPacked(t, 3, nil)
 				require.NoError(t, c.leader().r.CreateTopic(t.Context(), "t", record.TopicConfig{Compression: want.compression}, 0))
 				w := written{"t": {strings.Repeat("a", 20<<10), strings.Repeat("b", 20<<10)}}
 				for _, value := range w["t"] {
@@ -147,7 +143,7 @@ func TestPacksAreSplitAndReuseFramesOnlyFromFormat5On(t *testing.T) {
 					topic, err := n.r.Topics().Find("t")
 					require.NoError(t, err)
 					k := n.r.Topics().Packs.ChunkAt(n.r.Topics().View().Runs, topic.ID, 0)
-					require.Equal(t, want.isSplit, k.IsSplit(), n.id)
+					require.True(t, k.IsSplit(), n.id)
 					require.Equal(t, want.count, k.Count, n.id)
 				}
 			})
@@ -159,7 +155,7 @@ func TestPacksAreSplitAndReuseFramesOnlyFromFormat5On(t *testing.T) {
 func TestAFlushThatOutgrowsItsCompressedLogWaitsForSpace(t *testing.T) {
 	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
-		f := bootFull(t, 1, entry.Format5)
+		f := bootFull(t, 1, replica.Format)
 		l := f.leader().r
 		config := keepsHistory
 		config.Compression = record.Zstd

@@ -54,16 +54,16 @@ func (r *Replica) leaderForBatches() (admit.Leader, error) {
 	if e.raft.State() != raft.Leader {
 		return nil, e.notLeader()
 	}
+	if !e.isMigrated() {
+		return nil, ErrDraining // the old rules would apply the batch; see awaitMigration
+	}
 	return admitLeader{e}, nil
 }
 
 // admitLeader adapts an engine to admit.Leader.
 type admitLeader struct{ e *engine }
 
-func (l admitLeader) Gate(b Batch) (Batch, error) {
-	err := l.e.gateBatch(&b)
-	return b, err
-}
+func (l admitLeader) Gate(b Batch) (Batch, error) { return b, nil }
 
 func (l admitLeader) CheckEmptyLog() error { return l.e.checkEmptyLog() }
 

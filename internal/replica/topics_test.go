@@ -234,7 +234,7 @@ func TestANodeThatJoinsDuringTheFormatCheckIsCheckedToo(t *testing.T) {
 	conf := func(cfg *replica.Config) {
 		cfg.FormatOf = func(_ context.Context, id string) (uint32, error) {
 			if id == old {
-				return 1, nil
+				return replica.OldestFormat, nil
 			}
 			time.Sleep(time.Second)
 			return replica.Format, nil

@@ -58,6 +58,8 @@ import (
 // Version 5 has the same layout again. A topic may have LogAppendTime and EndsWithErasedKey. With HasTransactions, it may
 // have holes even without keys.
 // In a topic with a LargestPart, a batch of one record may exceed 1 MiB up to that size.
+//
+// Version 6 adds KeepsNulls to a topic.
 const (
 	magic         = "LOGDEXP1"
 	version       = 1
@@ -78,10 +80,11 @@ const (
 
 // The versions that a node and a backup program agree on.
 const (
-	VersionJobs     = 3 // the first with the jobs of format 3
-	VersionExtended = 4 // the first with the settings of format 4
-	VersionLarge    = 5 // the first with the large records of format 5
-	MaxVersion      = VersionLarge
+	VersionJobs      = 3 // the first with the jobs of format 3
+	VersionExtended  = 4 // the first with the settings of format 4
+	VersionLarge     = 5 // the first with the large records of format 5
+	VersionKeptNulls = 6 // the first with Topic.KeepsNulls
+	MaxVersion       = VersionKeptNulls
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -107,29 +110,28 @@ type Header struct {
 
 // version returns the lowest version that holds h, so that older programs read as many files as possible.
 func (h Header) version() uint32 {
-	switch x := h.extension(); {
+	switch format := h.neededFormat(); {
 	case len(h.Topics) == 0:
 		return version
-	case x != "":
-		return VersionOf(x)
+	case format != 0:
+		return uint32(format) // from 3 on, versions have the numbers of the formats
 	case slices.ContainsFunc(h.Topics, needsRow), slices.ContainsFunc(h.Consumers, func(c Consumer) bool { return c.Pages != nil || c.Clean != 0 }):
 		return VersionJobs
 	}
 	return versionTopics
 }
 
-// Format returns the oldest served format that can store the contents of the export.
-func (h Header) Format() int { return h.extension().Format() }
+// Format returns the oldest format with tables that can store the contents of the export.
+func (h Header) Format() int { return max(h.neededFormat(), entry.FormatTables) }
 
-// extension returns a feature of the export that needs the highest format.
-func (h Header) extension() (x entry.Extension) {
+func (h Header) neededFormat() (format int) {
 	for i := range h.Topics {
-		x = entry.Newest(x, h.Topics[i].extension())
+		format = max(format, h.Topics[i].neededFormat())
 	}
 	for i := range h.Consumers {
-		x = entry.Newest(x, h.Consumers[i].Extension())
+		format = max(format, entry.ConsumerFormat(&h.Consumers[i].Progress, h.Consumers[i].Pages))
 	}
-	return x
+	return format
 }
 
 // VersionOf returns the lowest version that can have an extension. From 3 on, versions have the numbers of the formats.

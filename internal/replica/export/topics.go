@@ -30,18 +30,20 @@ type Topic struct {
 	EndsWithErasedKey bool
 	// HasTransactions says that aborted and open transactions may have left holes.
 	HasTransactions bool
+	// KeepsNulls says that null values may be values although the topic keeps only the newest record of each key. An import
+	// keeps those anyway. The property is for older imports, which would delete their keys and so must refuse the file.
+	KeepsNulls bool
 }
 
-// extension returns a feature of t that needs format 4 or 5.
-func (t *Topic) extension() entry.Extension {
-	if t.HasTransactions {
-		return entry.TransactionExtension
+// neededFormat returns the format that t needs, or 0 if format 3 will do.
+func (t *Topic) neededFormat() int {
+	switch {
+	case t.KeepsNulls:
+		return entry.Format6
+	case t.HasTransactions, t.EndsWithErasedKey, t.LargestPart != 0:
+		return entry.Format5
 	}
-	if t.EndsWithErasedKey {
-		return entry.TombstonesExtension
-	}
-	doubts := entry.DoubtsExtension(t.Config, t.DoubtfulBefore, t.RevivedBefore)
-	return entry.Newest(entry.RowExtension(t.Name, t.Config, t.KafkaSettings), entry.SizeExtension(t.LargestPart), doubts)
+	return max(entry.TopicFormat(t.Name, t.Config, t.KafkaSettings), entry.DoubtsFormat(t.Config, t.DoubtfulBefore, t.RevivedBefore))
 }
 
 // checkSize returns an error unless t can have a batch of count records with that many bytes.
@@ -116,7 +118,7 @@ func NewHeader(cluster string, topics []Topic, consumers ...Consumer) Header {
 }
 
 func (t *Topic) fitsVersion1() bool {
-	return t.Name == record.DefaultTopic && t.Config.NonZero() == 0 && t.Floor == 0 && t.extension() == ""
+	return t.Name == record.DefaultTopic && t.Config.NonZero() == 0 && t.Floor == 0 && t.neededFormat() == 0
 }
 
 // Contents returns the topics of an export of any version. The argument is the next offset from the export's end
@@ -165,6 +167,7 @@ func (t *Topic) fields(c *row.Codec) {
 	c.Bool(13, &t.EndsWithErasedKey)
 	row.Int(c, 14, &t.RevivedBefore)
 	c.Bool(15, &t.HasTransactions)
+	c.Bool(16, &t.KeepsNulls)
 }
 
 func appendTopic(b []byte, t Topic, v uint32) []byte {

@@ -12,7 +12,6 @@ import (
 
 	"github.com/logd-io/logd/internal/replica"
 	"github.com/logd-io/logd/internal/replica/offline"
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/memfs"
 	"github.com/logd-io/logd/internal/wire/record"
@@ -22,7 +21,7 @@ import (
 
 // startCompressed returns a server whose log has four entries with frames for "text", and for the partitions of "wide".
 func startCompressed(t *testing.T) *server {
-	s := start(t, memfs.New(), func(c *replica.Config) { c.FirstFormat = entry.Format5 })
+	s := start(t, memfs.New(), nil)
 	s.cannotPack.Set(true)
 	s.create("text", record.TopicConfig{Compression: record.Zstd})
 	s.create("wide", record.TopicConfig{Compression: record.Zstd, Partitions: 2, Keys: record.KeysHistory})

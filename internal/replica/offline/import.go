@@ -140,6 +140,7 @@ type importer struct {
 
 	data    []byte // batches of the entry being gathered
 	batches int
+	kept    []entry.KeptNulls // for those batches; one for each topic
 	logs    []*raft.Log
 	bytes   int    // the size of the entries in logs
 	index   uint64 // the index of the last entry
@@ -339,8 +340,12 @@ func (i *importer) add(b *export.Batch) error {
 		}
 		i.filled[b.Topic] = b.FirstOffset + record.Offset(b.Count)
 	}
-	if err := i.addPart(part); err != nil || i.im.Progress == nil {
+	if err := i.addPart(part); err != nil {
 		return err
+	}
+	i.noteNulls(&t, b)
+	if i.im.Progress == nil {
+		return nil
 	}
 	return i.im.Progress(i.x.Records())
 }
@@ -389,14 +394,24 @@ func (i *importer) endFills() (err error) {
 
 // upgrade switches to the newest format. It follows the queues, since the switch settles the letters of their cancelled and
 // redriven jobs (Q6). A queue from before format 3 tracks none of its letters, so none of them is settled.
+//
+// It goes by way of format 5. A switch straight past it would make every topic with the newest records keep its null values, so
+// that even one without any would need format 6 in its backups and copies.
 func (i *importer) upgrade() error {
-	return i.append(entry.SetFormat(entry.NewestFormat, importLimits(&i.x.Header)))
+	limits := importLimits(&i.x.Header)
+	if err := i.append(entry.SetFormat(entry.Format5, limits)); err != nil {
+		return err
+	}
+	return i.append(entry.SetFormat(entry.NewestFormat, limits))
 }
 
 // finishEntry turns the gathered batches into an entry.
 func (i *importer) finishEntry() error {
 	if i.batches == 0 {
 		return nil
+	}
+	if err := i.keepNulls(); err != nil {
+		return err
 	}
 	data := entry.BeginData(nil, i.batches)
 	data = append(data, i.data...)

@@ -8,7 +8,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/internal/replica"
 	"github.com/logd-io/logd/internal/replica/export"
 	"github.com/logd-io/logd/internal/replica/leader/dispatch"
 	"github.com/logd-io/logd/internal/replica/offline"
@@ -45,7 +44,7 @@ func (s *server) reimport() *server {
 
 func TestAnImportOfFormat3SettlesOnlyCancelledLetters(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		s := start(t, memfs.New(), nil)
+		s := start(t, memfs.New(), inFormat(entry.FormatTables))
 		s.create("mail", record.TopicConfig{})
 		s.produce("mail")
 		s.produce("mail")
@@ -82,7 +81,7 @@ func TestAnImportSettlesNoLetterOfAQueueWithoutJobs(t *testing.T) {
 
 func TestAnImportKeepsRateCronAndTicks(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		s := start(t, memfs.New(), func(c *replica.Config) { c.FirstFormat = replica.Format })
+		s := start(t, memfs.New(), nil)
 		s.create("mail", record.TopicConfig{AppendOnly: true})
 		s.changeQueue(dispatch.Change{
 			Op: entry.Ensure, QueueConfig: record.QueueConfig{RateLimit: 7, RatePeriod: time.Hour, Cron: "* * * * *", CronZone: "Asia/Tokyo"},

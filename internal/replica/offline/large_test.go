@@ -16,11 +16,10 @@ import (
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 
-// startWithLargeRecord returns a server that has switched to format 5, and has a large record at offset 2 of "files".
+// startWithLargeRecord returns a server that has a large record at offset 2 of "files".
 func startWithLargeRecord(t *testing.T) (_ *server, stored []byte) {
 	s := start(t, memfs.New(), nil)
 	s.produce("files")
-	require.NoError(t, s.Upgrade(t.Context()))
 	rec, err := proto.Marshal(&logv1.Record{Value: make([]byte, 1<<20), Timestamp: 1})
 	require.NoError(t, err)
 	stored = record.AppendToBatch(nil, rec)
@@ -38,7 +37,7 @@ func (s *server) requireLargeRecord(stored []byte) {
 	s.t.Helper()
 	_, err := s.ReadIndex(s.t.Context())
 	require.NoError(s.t, err)
-	require.Equal(s.t, entry.Format5, s.Topics().Format())
+	require.Equal(s.t, entry.NewestFormat, s.Topics().Format())
 	require.Equal(s.t, len(stored), s.Topics().LargestPart("files"))
 	files, err := s.Topics().Find("files")
 	require.NoError(s.t, err)
@@ -57,14 +56,14 @@ func TestAnImportAndARebuildKnowTheLargestPart(t *testing.T) {
 	})
 }
 
-// Only the offset index then shows that the cluster had format 5.
+// Only the offset index then shows that the cluster had format 5 or later.
 func TestASalvageKnowsTheLargestPartOfALostEntry(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
 		s, stored := startWithLargeRecord(t)
 		h := s.end(true, nil)
 		lost := 0
 		for _, f := range h.frames {
-			if strings.Contains(f.description, "format 5") || record.IsLarge(int(f.size)) {
+			if strings.Contains(f.description, "format 6") || record.IsLarge(int(f.size)) {
 				h.fs = h.corrupted(t, corruption{f.file, f.at, frameHeader})
 				lost++
 			}

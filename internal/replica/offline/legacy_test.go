@@ -160,7 +160,6 @@ func rebuildAndPack(t *testing.T, fs *memfs.FS) *server {
 	require.NoError(t, o.Rebuild(task))
 	require.NoError(t, o.Close())
 	s := start(t, fs, func(c *replica.Config) { c.ID = task.NodeID })
-	require.NoError(t, s.Upgrade(t.Context()))
 	time.Sleep(2 * time.Second) // the leader aborts the transactions that were open, which appends their outcomes
 	s.Packer().FlushSoon()
 	time.Sleep(2 * time.Minute) // if the log starts late, flushes fail until maintenance has noticed that

@@ -16,7 +16,6 @@ import (
 	"github.com/logd-io/logd/internal/replica"
 	"github.com/logd-io/logd/internal/replica/consensus/repair"
 	"github.com/logd-io/logd/internal/replica/leader/dispatch"
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/manifest"
 	"github.com/logd-io/logd/internal/replica/store/datadir"
 	"github.com/logd-io/logd/internal/testutil"
@@ -56,7 +55,7 @@ func tryStart(t *testing.T, fs *memfs.FS, configure func(*replica.Config)) (*ser
 	isPack := func(op faultfs.Op) bool { return op.Kind == faultfs.Create && strings.Contains(op.Path, "/packs/") }
 	disk := faultfs.Wrap(fs, faultfs.When(faultfs.All(cannotPack.On, isPack), faultfs.Fail(syscall.ENOSPC)))
 	c := replica.Config{
-		ID: id, FS: disk, Dir: home + "/raft", SegmentBytes: 16 << 10, Reserve: 1 << 20, Heartbeat: time.Second, FirstFormat: entry.FormatTables, Source: noPeers{},
+		ID: id, FS: disk, Dir: home + "/raft", SegmentBytes: 16 << 10, Reserve: 1 << 20, Heartbeat: time.Second, Source: noPeers{},
 		Dial: func(context.Context, string) (net.Conn, error) { return nil, errors.New("alone") },
 	}
 	if configure != nil {
@@ -65,6 +64,9 @@ func tryStart(t *testing.T, fs *memfs.FS, configure func(*replica.Config)) (*ser
 	r, err := replica.Open(c)
 	if err != nil {
 		return nil, err
+	}
+	if c.FirstFormat != 0 { // with an old one, the server stands in for an older release, and does not migrate
+		r.Topics().MinFormat = min(c.FirstFormat, replica.OldestFormat)
 	}
 	s := &server{Replica: r, t: t, fs: fs, ended: make(chan error, 1), cannotPack: cannotPack}
 	t.Cleanup(func() { _ = r.Close() })
@@ -79,6 +81,10 @@ func tryStart(t *testing.T, fs *memfs.FS, configure func(*replica.Config)) (*ser
 		require.Less(t, time.Since(began), time.Minute, "the server neither starts nor fails: %s", r.WaitsFor())
 	}
 	return s, nil
+}
+
+func inFormat(format int) func(*replica.Config) {
+	return func(c *replica.Config) { c.FirstFormat = format }
 }
 
 func start(t *testing.T, fs *memfs.FS, configure func(*replica.Config)) *server {

@@ -19,11 +19,10 @@ import (
 
 const tombstoneAge = time.Minute
 
-// startWithUsers returns a server in format 5 with the topic "users".
+// startWithUsers returns a server with the topic "users".
 func startWithUsers(t *testing.T, mode record.KeyMode) *server {
 	s := start(t, memfs.New(), nil)
 	s.create("users", record.TopicConfig{Keys: mode, TombstoneAge: tombstoneAge})
-	require.NoError(t, s.Upgrade(t.Context()))
 	return s
 }
 

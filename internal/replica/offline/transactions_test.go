@@ -46,7 +46,6 @@ func (s *server) transact(id string) (end func(entry.TransactionOp)) {
 // commit that spans the abort, an open transaction, and a plain part.
 func startWithTransactions(t *testing.T, packsFirstHalf bool) *server {
 	s := start(t, memfs.New(), nil)
-	require.NoError(t, s.Upgrade(t.Context()))
 	s.produce(bothTopics...)
 	s.transact("first")(entry.CommitTransaction)
 	abort := s.transact("second")

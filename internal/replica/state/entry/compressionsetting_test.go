@@ -9,7 +9,7 @@ import (
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
-// A feature of format 4 must not hide the setting from the gate.
+// A feature of format 4 must not hide the setting.
 func TestTheSettingCompressionNeedsFormat5InEveryChange(t *testing.T) {
 	zstd := record.TopicConfig{Compression: record.Zstd, AppendOnly: true}
 	for _, c := range []entry.TopicChange{
@@ -17,8 +17,8 @@ func TestTheSettingCompressionNeedsFormat5InEveryChange(t *testing.T) {
 		{Op: entry.Create, Config: zstd, IsKafka: true},
 		{Op: entry.Update, Fields: record.SetsCompression, IsKafka: true},
 	} {
-		require.Equal(t, entry.CompressionExtension, c.Extension())
+		require.Equal(t, entry.Format5, entry.Control{Topic: &c}.NeededFormat())
 	}
-	require.Equal(t, entry.Format5, entry.RowExtension("a", zstd, "segment.ms=1\n").Format())
-	require.Equal(t, entry.FormatExtended, entry.RowExtension("a", entry.EssentialConfig(zstd), "compression.type=zstd\n").Format())
+	require.Equal(t, entry.Format5, entry.TopicFormat("a", zstd, "segment.ms=1\n"))
+	require.Equal(t, entry.FormatExtended, entry.TopicFormat("a", record.TopicConfig{}, "compression.type=zstd\n"))
 }

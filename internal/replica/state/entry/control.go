@@ -18,7 +18,7 @@ type Control struct {
 	Announced  *Announcement
 	Limits     *Limits
 	Format     int   // the format that Limits switches to
-	SwitchedAt int64 // the time of a switch to format 5; 0 in a new cluster, and if only Limits change
+	SwitchedAt int64 // the time of a switch to format 5 or later; 0 in a new cluster, and if only Limits change
 	Topic      *TopicChange
 	Floors     []Floor
 	Cuts       []Cut
@@ -30,6 +30,7 @@ type Control struct {
 	Erase      *manifest.Erase
 	Keep       *Keep
 	Bucket     *manifest.Bucket
+	KeptNulls  *KeptNulls
 
 	Group         *GroupChange
 	GroupDeletion *GroupDeletion
@@ -38,7 +39,7 @@ type Control struct {
 // NeedsTables reports whether only format 3 has c.
 func (c Control) NeedsTables() bool {
 	switch {
-	case c.Tick != nil, c.Cuts != nil, c.Swap != nil, c.Erase != nil, c.Keep != nil, c.Bucket != nil:
+	case c.Tick != nil, c.Cuts != nil, c.Swap != nil, c.Erase != nil, c.Keep != nil, c.Bucket != nil, c.KeptNulls != nil:
 		return true
 	case c.Topic != nil:
 		return c.Topic.NeedsTables()
@@ -78,6 +79,8 @@ func (c Control) String() string {
 		return c.GroupDeletion.String()
 	case c.Keep != nil:
 		return c.Keep.String()
+	case c.KeptNulls != nil:
+		return fmt.Sprintf("keep the null values of topic %s below offset %d", c.KeptNulls.Topic, c.KeptNulls.End)
 	case c.Bucket != nil:
 		return c.Bucket.String()
 	case c.Swap != nil:
@@ -168,6 +171,8 @@ func DecodeControl(payload []byte) (Control, error) {
 		return decodePacks(payload[1], body)
 	case controlKeep:
 		return decodeKeep(body)
+	case controlKeptNulls:
+		return decodeKeptNulls(body)
 	case controlCuts:
 		return decodeCuts(body)
 	case controlTick:

@@ -290,8 +290,6 @@ func partExtension(p *record.Part) (_ Extension, topic string) {
 	return "", ""
 }
 
-func isTick(m *record.Mark) bool { return m.Action == record.Tick || m.LastTick != 0 }
-
 // ExtensionOf returns a feature of an encoded entry that needs format 4 or 5, and the topic that uses it.
 func ExtensionOf(data []byte) (x Extension, topic string, err error) {
 	if IsControl(data) {

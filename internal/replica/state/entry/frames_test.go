@@ -69,10 +69,10 @@ func TestCompressedPartsRoundTrip(t *testing.T) {
 		require.NoError(t, Batches(data, func(b *Batch) { require.Equal(t, parts, b.Parts) }))
 		requireConsistent(t, data)
 
-		x, _, err := ExtensionOf(data)
-		require.NoError(t, err)
+		needed := 0
+		require.NoError(t, BatchesAsStored(data, func(b *Batch) { needed = b.NeededFormat() }))
 		isCompressed := slices.ContainsFunc(parts, func(p record.Part) bool { return p.Frames != nil })
-		require.Equal(t, isCompressed, x.Format() == Format5)
+		require.Equal(t, isCompressed, needed == Format5)
 
 		data[random.IntN(len(data))] ^= 1 << random.IntN(8)
 		requireConsistent(t, data)

@@ -57,7 +57,7 @@ func TestAChangeOfAllPartitionsHasAStartForEach(t *testing.T) {
 	c, err := entry.DecodeControl(entry.ChangeConsumer(wholeChange))
 	require.NoError(t, err)
 	require.Equal(t, &wholeChange, c.Consumer)
-	require.NotEmpty(t, c.Consumer.Extension())
+	require.Equal(t, entry.FormatExtended, c.NeededFormat())
 	for partition, want := range []record.Offset{9, 0, 2, 0} {
 		require.Equal(t, want, c.Consumer.InRow(record.RowName("t", partition)).Next)
 	}

@@ -21,9 +21,9 @@ const (
 	FormatLog      = 1 // one unnamed log
 	FormatTopics   = 2 // topics, cursors and queues, in 1.8 MB of state
 	FormatTables   = 3 // state in tables, with limits that are counts
-	FormatExtended = 4 // the layouts of format 3, with the fields of extension.go and further rules
+	FormatExtended = 4 // the layouts of format 3, with the fields of needs.go and further rules
 	Format5        = 5 // the same layouts again, with more such fields and rules
-	Format6        = 6 // as format 5 so far
+	Format6        = 6 // as format 5, but the null values of formats 3 and 4 can stay values
 
 	NewestFormat = Format6
 )

@@ -133,7 +133,10 @@ type Binding struct {
 type SourceKeys struct{ Clean, Horizon, Through, DoubtfulBefore, RevivedBefore record.Offset }
 
 // SourceTombstones has the offsets of the source's machine.Keys for the tombstones of format 5. A zero changes nothing.
-type SourceTombstones struct{ NullsEnd, MinHorizon, ErasedEnd record.Offset }
+type SourceTombstones struct {
+	NullsEnd, MinHorizon, ErasedEnd record.Offset
+	KeptNullsEnd                    record.Offset // the end of manifest.Nulls.Kept; from format 6 on
+}
 
 // CopiedConsumer sets or removes a cursor or a queue of a copy.
 type CopiedConsumer struct {

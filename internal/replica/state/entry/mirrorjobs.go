@@ -109,6 +109,7 @@ func (b *Binding) fields(c *row.Codec) {
 	row.Int(c, 17, &b.Tombstones.MinHorizon)
 	row.Int(c, 18, &b.Tombstones.ErasedEnd)
 	row.Int(c, 19, &b.Keys.RevivedBefore)
+	row.Int(c, 20, &b.Tombstones.KeptNullsEnd)
 }
 
 func (c *MirrorChange) fields(codec *row.Codec) {

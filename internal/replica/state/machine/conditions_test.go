@@ -58,11 +58,9 @@ func TestAWholeConditionSeesEveryPartitionOfItsEntry(t *testing.T) {
 	for _, s := range steps {
 		data = entry.AppendParts(data, &entry.Batch{Count: 1, Parts: []record.Part{s.Part}})
 	}
-	feature, _, err := entry.ExtensionOf(data)
-	require.NoError(t, err)
-	require.Equal(t, entry.Format5, feature.Format())
+	require.Equal(t, entry.Format5, neededFormat(t, data))
 	var result machine.Result
-	_, err = m.Apply(m.Applied+1, 1, false, data, &result)
+	_, err := m.Apply(m.Applied+1, 1, false, data, &result)
 	require.NoError(t, err)
 	for i, s := range steps {
 		require.Equal(t, s.want, result.Outcomes[i].Parts[0], "step %d", i)
@@ -114,9 +112,12 @@ func TestALookupIsOutdatedWhenNullValuesBecomeTombstones(t *testing.T) {
 		m.requireVerdict(machine.KeyConflict, write(record.KeyLookup{TopicID: present.TopicID, Next: present.Next}))
 
 		present.NullsSince = nullsSince() // as if the record had a value
-		feature, _, err := entry.ExtensionOf(write(present))
-		require.NoError(t, err)
-		require.Equal(t, entry.Format5, feature.Format())
+		require.Equal(t, entry.Format5, neededFormat(t, write(present)))
 		m.requireVerdict(machine.Accepted, write(present))
 	}
+}
+
+func neededFormat(t *testing.T, data []byte) (format int) {
+	require.NoError(t, entry.Batches(data, func(b *entry.Batch) { format = max(format, b.NeededFormat()) }))
+	return format
 }

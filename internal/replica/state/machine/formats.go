@@ -11,27 +11,24 @@ import (
 // errNoTopics refuses an entry that no leader writes before it has enabled topics.
 var errNoTopics = fmt.Errorf("%w: topics are not enabled", entry.ErrMalformed)
 
-// errNoTables refuses an entry that no leader writes before the switch to format 3.
-var errNoTables = fmt.Errorf("%w: the cluster has not switched to format 3", entry.ErrMalformed)
-
-// checkExtension refuses a feature before the switch to its format. Members of an older version stop at it, and this node's
-// state must not get ahead of what they can read.
-func (m *Machine) checkExtension(x entry.Extension, topic string) error {
-	if x == "" || m.Format() >= x.Format() {
+// checkFormat refuses an entry before the switch to the format that it needs. Members of an older version stop at it, and this
+// node's state must not get ahead of what they can read.
+func (m *Machine) checkFormat(needed int) error {
+	if m.Format() >= needed {
 		return nil
 	}
-	return fmt.Errorf("%w: topic %q has %s, but the cluster has not switched to format %d", entry.ErrMalformed, topic, x, x.Format())
+	return fmt.Errorf("%w: the cluster has not switched to format %d", entry.ErrMalformed, needed)
 }
 
 // checkBatchFormat returns an error if the cluster's format has no such batch.
 func (m *Machine) checkBatchFormat(b *entry.Batch) error {
 	switch {
 	case m.Format() < entry.FormatTables && b.NeedsTables():
-		return errNoTables
+		return m.checkFormat(entry.FormatTables)
 	case m.topics == nil && !b.Legacy:
 		return errNoTopics
-	case m.Format() < entry.Format5:
-		return m.checkExtension(b.Extension())
+	case m.Format() < entry.Format5: // no batch needs a later one
+		return m.checkFormat(b.NeededFormat())
 	}
 	return nil
 }
@@ -42,11 +39,9 @@ func (m *Machine) checkControlFormat(c *entry.Control) error {
 	case m.topics == nil && needsTopics(c):
 		return errNoTopics
 	case m.Format() < entry.FormatTables && c.NeedsTables():
-		return errNoTables
-	case m.Format() < entry.Format5:
-		return m.checkExtension(c.Extension())
+		return m.checkFormat(entry.FormatTables)
 	}
-	return nil
+	return m.checkFormat(c.NeededFormat())
 }
 
 // needsTopics reports whether c is of a kind that format 2 has added.

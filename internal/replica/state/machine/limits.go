@@ -51,7 +51,7 @@ func (m *Machine) setLimits(format int, limits entry.Limits, result *Result) {
 		m.adoptPins()
 	}
 	if s.Format < entry.Format5 && format >= entry.Format5 {
-		m.adoptNulls()
+		m.adoptNulls(format)
 		s.adoptAllCompression()
 	}
 	if format > s.Format {

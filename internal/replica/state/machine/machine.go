@@ -217,6 +217,8 @@ func (m *Machine) applyControl(data []byte, result *Result) (Verdict, error) {
 		return m.erase(c.Erase, result), nil
 	case c.Keep != nil:
 		return m.keep(c.Keep), nil
+	case c.KeptNulls != nil:
+		return m.keepImportedNulls(c.KeptNulls), nil
 	case c.Tick != nil:
 		m.advanceTime(c.Tick)
 	case c.Topic != nil:

@@ -205,7 +205,7 @@ func (m *Machine) changeLink(old Link, link int, c *entry.MirrorChange, result *
 				t.AppendOnlyFrom = min(t.AppendOnlyFrom, t.Next) // this cluster names the writers of its own records
 				m.endFill(t)
 				s.promoteKeys(t, result)
-				m.catchUpNulls(t)
+				m.promoteNulls(t)
 			}
 		}
 	}
@@ -222,6 +222,9 @@ func (m *Machine) bind(link int, b *entry.Binding, skip bool) Verdict {
 	switch {
 	case !s.links[link].Patterns.Match(b.Name), b.TargetID != 0 && (t == nil || t.ID != b.TargetID):
 		return NotFound
+	case t != nil && !t.Keys.Nulls.CanKeep(b.Tombstones.KeptNullsEnd):
+		// The copy would delete keys that its source keeps.
+		return Conflict
 	case t.isCopyOf(link, b.SourceID):
 	case isPartition(b.Name) && !s.takesPartition(link, b.Name):
 		return NotFound
@@ -262,6 +265,7 @@ func (m *Machine) bind(link int, b *entry.Binding, skip bool) Verdict {
 	if s.Format >= entry.FormatTables && (t.PositionAfter == 0 || t.Pins.IsFilling) {
 		t.Origin.FirstEnd = t.Origin.Seen
 	}
+	m.keepNulls(t, b.Tombstones.KeptNullsEnd) // first, since the source's settings may make tombstones
 	m.inheritConfig(t, b)
 	if t.HasKeys() {
 		old := t.Keys.Compaction

@@ -13,7 +13,7 @@ import (
 // This file has two rules of Kafka's compacted topics. From format 5 on, they hold for a topic that keeps only the newest
 // record of each key:
 //
-//   - A record with a key and a null value is a tombstone, whenever it was written.
+//   - A record with a key and a null value is a tombstone, unless it is in manifest.Nulls.Kept.
 //   - A partition's last record stays, even if it is an expired tombstone.
 
 // noteNulls precedes the append of a part to a topic with keys. It returns the part's records as readers will see them.
@@ -49,11 +49,11 @@ func (t *Topic) assumeNulls() {
 func (m *Machine) makeTombstones(t *Topic, end, minHorizon record.Offset) {
 	k := &t.Keys
 	end = min(end, k.NullValueEnd)
-	if end <= k.Nulls.End {
+	if end <= max(k.Nulls.End, k.Nulls.Kept.To) {
 		return
 	}
 	m.topics.Changes++
-	k.Nulls = manifest.Nulls{End: end, Since: m.Applied, From: k.Nulls.End}
+	k.Nulls = manifest.Nulls{End: end, Kept: k.Nulls.Kept, Since: m.Applied, From: k.Nulls.End}
 	k.TombstoneEnd = max(k.TombstoneEnd, k.Nulls.End)
 	k.MinHorizon = max(k.MinHorizon, minHorizon)
 	// Readers get the whole tombstone_age for the new tombstones. So a pass is due, and the age begins when that ends.
@@ -94,14 +94,62 @@ func (m *Machine) inheritTombstones(t *Topic, source entry.SourceTombstones) {
 	}
 }
 
-// adoptNulls is the keys' part of the switch to format 5.
-func (m *Machine) adoptNulls() {
+// adoptNulls is the keys' part of the switch from format 4 or lower. An operator has confirmed a switch to format 5, which deletes
+// the keys whose newest value is null. A switch straight to a later format is a migration that nobody has confirmed, and keeps them.
+func (m *Machine) adoptNulls(format int) {
 	for _, id := range m.topics.idsWithKeys() {
 		t := m.topics.byID.Edit(id)
 		t.Keys.ErasedEnd = t.Keys.Due // an older format does not tell an erasure from a forced compaction
 		t.assumeNulls()
-		m.catchUpNulls(t)
+		if format == entry.Format5 {
+			m.catchUpNulls(t)
+		} else if t.Config.Keys == record.KeysNewest {
+			m.keepNulls(t, t.Keys.NullValueEnd)
+		}
 	}
+}
+
+// keepNulls makes the null values of t below end stay values, unless they are tombstones already. Nulls.CanKeep must hold.
+func (m *Machine) keepNulls(t *Topic, end record.Offset) {
+	n := &t.Keys.Nulls
+	if end <= max(n.End, n.Kept.To) {
+		return
+	}
+	if n.Kept == (manifest.Range{}) {
+		n.Kept.From = n.End
+	}
+	n.Kept.To = end
+	m.topics.Changes++
+}
+
+// keepImportedNulls returns the verdict on an import's entry, and carries it out.
+func (m *Machine) keepImportedNulls(k *entry.KeptNulls) Verdict {
+	t := m.topics.byName(k.Topic)
+	switch {
+	case t == nil:
+		return NotFound
+	case !t.Keys.Nulls.CanKeep(k.End):
+		return Conflict
+	}
+	m.keepNulls(m.topics.byID.Edit(t.ID), k.End)
+	return Accepted
+}
+
+// promoteNulls follows the promotion of a copy. The offsets that it has not reached will hold this cluster's own records, whose
+// null values are tombstones.
+func (m *Machine) promoteNulls(t *Topic) {
+	kept := &t.Keys.Nulls.Kept
+	kept.To = min(kept.To, t.Next)
+	if kept.To <= kept.From {
+		*kept = manifest.Range{}
+	}
+	m.catchUpNulls(t)
+}
+
+// KeepsNulls reports whether t may have null values that stay values although it keeps only the newest record of each key. A
+// backup must say so, since the import of a release without format 6 would delete their keys.
+func (t *Topic) KeepsNulls() bool {
+	return t.Config.Keys == record.KeysNewest && t.Keys.Nulls.Kept != manifest.Range{}
 }
 
 // overlapsOlderErasure reports whether e overlaps an erasure from before null values last became tombstones. Joining the two

@@ -49,12 +49,17 @@ func (s *Salvage) Upgrade() {
 	}
 }
 
-// needExtension switches to a format if an entry has one of its features. The entry of the switch may be lost.
-func (s *Salvage) needExtension(x entry.Extension, _ string) {
-	if x != "" && s.m.Format() < x.Format() {
-		s.Upgrade()
-		s.m.setLimits(x.Format(), s.m.topics.Limits, new(Result))
+// needFormat switches to a format that an entry needs, since the entry of the switch may be lost.
+func (s *Salvage) needFormat(format int) {
+	if s.m.Format() >= format {
+		return
 	}
+	if format == entry.Format5 {
+		// The lost switch may have been a migration, which deletes no key.
+		format = entry.Format6
+	}
+	s.Upgrade()
+	s.m.setLimits(format, s.m.topics.Limits, new(Result))
 }
 
 func (s *Salvage) begin(index, term uint64) {
@@ -101,7 +106,7 @@ func (s *Salvage) Apply(index, term uint64, data []byte, accepted []commitlog.Ap
 		if b.NeedsTables() || !b.Legacy && !s.m.HasTopics() {
 			s.Upgrade()
 		}
-		s.needExtension(b.Extension())
+		s.needFormat(b.NeededFormat())
 		s.applyCommit(b.Offsets)
 		if failed == nil {
 			accepted, failed = s.applyCall(b, accepted)
@@ -196,11 +201,8 @@ func (s *Salvage) append(a *commitlog.Applied, p *record.Part, name record.Trans
 		m.Bytes += uint64(a.Len)
 		return nil, nil
 	}
-	if record.IsLarge(int(a.Len)) {
-		s.needExtension(entry.LargeExtension, "")
-	}
-	if a.Decoded != 0 {
-		s.needExtension(entry.CompressionExtension, "")
+	if record.IsLarge(int(a.Len)) || a.Decoded != 0 {
+		s.needFormat(entry.Format5)
 	}
 	t := s.topicWithID(a.Link.Topic)
 	if a.Link.Offset < uint64(t.Next) {
@@ -234,7 +236,7 @@ func (s *Salvage) applyControl(data []byte) error {
 	if c.NeedsTables() || needsTopics(&c) && !m.HasTopics() {
 		s.Upgrade()
 	}
-	s.needExtension(c.Extension())
+	s.needFormat(c.NeededFormat())
 	s.waiveStamps(&c)
 	s.useProvisionalIDs()
 	switch {

@@ -103,7 +103,7 @@ func (s *Salvage) needTopic(name string) {
 	if !s.HasLostChanges || all.byName(name) != nil {
 		return
 	}
-	s.needExtension(entry.NameExtension(name), name)
+	s.needFormat(entry.NameFormat(name))
 	s.useProvisionalIDs()
 	if strings.HasSuffix(name, record.DeadSuffix) {
 		s.m.createRows(all.missingLetterRows(name), 0, 0)

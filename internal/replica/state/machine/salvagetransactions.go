@@ -69,7 +69,7 @@ func (s *Salvage) applyCall(b *entry.Batch, accepted []commitlog.Applied) ([]com
 // applyOutcome passes an accepted outcome. Its records are nil if they are corrupt, and the transaction then stays open.
 func (s *Salvage) applyOutcome(a *commitlog.Applied, records []byte) {
 	m := s.m
-	s.needExtension(entry.TransactionExtension, "")
+	s.needFormat(entry.Format5)
 	m.passOutcome(int(a.Len), a.Timestamp)
 	o, err := entry.DecodeOutcome(records)
 	if err != nil || o.IsCommit && s.spansUnknown(o.Transaction) {

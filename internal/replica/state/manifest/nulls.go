@@ -16,7 +16,10 @@ import (
 // becomes 8, and Since 50. If the topic later gets a history, that record remains a tombstone, but a null value at offset 9
 // is none.
 type Nulls struct {
-	End record.Offset // the null values below it are tombstones. It never falls
+	End record.Offset // the null values below it are tombstones, except those in Kept. It never falls
+	// Kept has the null values that formats 3 and 4 stored as values, and that nobody has asked to delete. They stay values for
+	// good. It never grows over a tombstone.
+	Kept Range
 
 	// Since is the index of the newest entry that has turned existing records into tombstones: those from the offset From on.
 	Since uint64
@@ -28,6 +31,7 @@ func (n *Nulls) Fields(c *row.Codec) {
 	row.Int(c, 1, &n.End)
 	row.Int(c, 2, &n.Since)
 	row.Int(c, 3, &n.From)
+	row.Message(c, 4, &n.Kept, (*Range).fields)
 }
 
 // Outdates reports whether a key file that was planned at that index may list a tombstone at the offset as a value.
@@ -55,6 +59,17 @@ func HasNullValue(records []byte) bool {
 	return false
 }
 
+// covers reports whether a null value at the offset is a tombstone.
+func (n *Nulls) covers(offset record.Offset) bool {
+	isKept := n.Kept.From <= offset && offset < n.Kept.To
+	return offset < n.End && !isKept
+}
+
+// CanKeep reports whether Kept can reach end without covering a tombstone, or has no need to.
+func (n *Nulls) CanKeep(end record.Offset) bool {
+	return n.Kept == Range{} || n.End <= n.Kept.To || end <= n.End
+}
+
 // show replaces b.Records by a copy with tombstones, if it has null values that have become some.
 func (n *Nulls) show(topic uint64, erased Erasures, b *record.Batch) {
 	if b.First >= n.End || !HasNullValue(b.Records) {
@@ -65,7 +80,7 @@ func (n *Nulls) show(topic uint64, erased Erasures, b *record.Batch) {
 	for at, records := b.First, b.Records; len(records) > 0; at++ {
 		rec, rest, _ := record.Cut(records)
 		one := records[:len(records)-len(rest)]
-		if at < n.End && HasNullValue(one) && !n.wasErasedBefore(erased.In(topic, at, at+1), at) {
+		if n.covers(at) && HasNullValue(one) && !n.wasErasedBefore(erased.In(topic, at, at+1), at) {
 			tombstone = record.AppendTombstone(tombstone[:0], rec)
 			rec = tombstone
 		}

@@ -12,10 +12,10 @@ import (
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
-var gatedQueue = record.Consumer{Topic: "t", Name: "q", Queue: true}
+var someQueue = record.Consumer{Topic: "t", Name: "q", Queue: true}
 
-// requireGated requires that each field of a configuration, from the given one on, is known as an extension.
-func requireGated[Config record.TopicConfig | record.QueueConfig](t *testing.T, base Config, firstNew string, encode func(Config) [][]byte) {
+// requireNeedsFormat requires that each field of a configuration, from the given one on, needs format 4 or later.
+func requireNeedsFormat[Config record.TopicConfig | record.QueueConfig](t *testing.T, base Config, firstNew string, encode func(Config) [][]byte) {
 	first, _ := reflect.TypeFor[Config]().FieldByName(firstNew)
 	for field := range reflect.TypeFor[Config]().Fields() {
 		c := base
@@ -32,25 +32,25 @@ func requireGated[Config record.TopicConfig | record.QueueConfig](t *testing.T, 
 			v.SetBool(true)
 		}
 		for _, data := range encode(c) {
-			x, _, err := entry.ExtensionOf(data)
+			control, err := entry.DecodeControl(data)
 			require.NoError(t, err)
-			require.Equal(t, field.Index[0] >= first.Index[0], x != "", field.Name)
+			require.Equal(t, field.Index[0] >= first.Index[0], control.NeededFormat() != 0, field.Name)
 		}
 	}
 }
 
 // I29.
-func TestEverySettingOfFormat4MeetsTheGate(t *testing.T) {
+func TestEverySettingSinceFormat4NeedsItsFormat(t *testing.T) {
 	const peer = "0b7e3f0a-58c1-4d0e-9d55-3c1f6a2b9e47"
-	requireGated(t, record.TopicConfig{}, "AppendOnly", func(c record.TopicConfig) [][]byte {
+	requireNeedsFormat(t, record.TopicConfig{}, "AppendOnly", func(c record.TopicConfig) [][]byte {
 		return [][]byte{
 			entry.ChangeTopic(entry.TopicChange{Op: entry.Create, Name: "t", Config: c}),
 			entry.ChangeTopic(entry.TopicChange{Op: entry.Update, Name: "t", Fields: c.NonZero()}),
 			entry.ChangeMirror(entry.MirrorChange{Op: entry.Bind, Peer: peer, Bindings: []entry.Binding{{Name: "t", SourceID: 2, Config: c}}}),
 		}
 	})
-	requireGated(t, record.DefaultQueueConfig(), "RateLimit", func(c record.QueueConfig) [][]byte {
-		p := entry.Progress{Consumer: gatedQueue, QueueConfig: c}
+	requireNeedsFormat(t, record.DefaultQueueConfig(), "RateLimit", func(c record.QueueConfig) [][]byte {
+		p := entry.Progress{Consumer: someQueue, QueueConfig: c}
 		return [][]byte{
 			entry.ChangeConsumer(entry.ConsumerChange{Op: entry.Ensure, Progress: p}),
 			entry.ChangeMirror(entry.MirrorChange{Op: entry.Sync, Peer: peer, Consumers: []entry.CopiedConsumer{{SourceID: 2, Progress: p}}}),
@@ -61,28 +61,26 @@ func TestEverySettingOfFormat4MeetsTheGate(t *testing.T) {
 func TestTheNewestSettingsOfAQueueNeedFormat5(t *testing.T) {
 	for _, c := range []record.QueueConfig{{Unique: true}, {SkipOverlap: true}, {RateBurst: 1}} {
 		c.RateLimit = 1 // a setting of format 4 must not hide them
-		change := entry.ConsumerChange{Progress: entry.Progress{Consumer: gatedQueue, QueueConfig: c}}
-		require.Equal(t, entry.Format5, change.Extension().Format(), c)
+		require.Equal(t, entry.Format5, entry.ConsumerFormat(&entry.Progress{Consumer: someQueue, QueueConfig: c}, nil), c)
 	}
 }
 
-func TestTheTombstonesOfABindingNeedFormat5(t *testing.T) {
-	for _, tombstones := range []entry.SourceTombstones{{NullsEnd: 1}, {MinHorizon: 1}, {ErasedEnd: 1}} {
+func TestTheTombstonesOfABindingNeedTheirFormat(t *testing.T) {
+	for tombstones, want := range map[entry.SourceTombstones]int{{NullsEnd: 1}: 5, {MinHorizon: 1}: 5, {ErasedEnd: 1}: 5, {NullsEnd: 2, KeptNullsEnd: 1}: 6} {
 		bindings := []entry.Binding{{Name: "t", SourceID: 2, Tombstones: tombstones}}
 		c, err := entry.DecodeControl(entry.ChangeMirror(entry.MirrorChange{Op: entry.Bind, Peer: "0b7e3f0a-58c1-4d0e-9d55-3c1f6a2b9e47", Bindings: bindings}))
 		require.NoError(t, err)
 		require.Equal(t, bindings, c.Mirror.Bindings)
-		x, _ := c.Extension()
-		require.Equal(t, entry.Format5, x.Format())
+		require.Equal(t, want, c.NeededFormat())
 	}
 }
 
-func TestThePartsOfFormat4MeetTheGateUnlessRefused(t *testing.T) {
+func TestThePartsOfFormat4NeedItUnlessRefused(t *testing.T) {
 	for _, p := range []record.Part{
 		{HasWriter: true},
 		{IsExempt: true},
 		{Done: &record.Mark{Consumer: record.Consumer{Topic: "in", Name: "c"}, Offset: math.MaxUint64, Span: math.MaxUint64}},
-		{Done: &record.Mark{Consumer: gatedQueue, Action: record.Tick, JobChange: record.JobChange{Time: 2, LastTick: 1}}},
+		{Done: &record.Mark{Consumer: someQueue, Action: record.Tick, JobChange: record.JobChange{Time: 2, LastTick: 1}}},
 	} {
 		p.Topic = "t"
 		p.Count = 1
@@ -92,9 +90,15 @@ func TestThePartsOfFormat4MeetTheGateUnlessRefused(t *testing.T) {
 		require.NoError(t, entry.Batches(entry.AppendParts(entry.BeginData(nil, 1), b), func(got *entry.Batch) { require.Equal(t, b.Parts, got.Parts) }))
 		for _, isRefused := range []bool{false, true} {
 			b.Parts[0].Refused = isRefused
-			x, _, err := entry.ExtensionOf(entry.AppendParts(entry.BeginData(nil, 1), b))
-			require.NoError(t, err)
-			require.Equal(t, isRefused, x == "")
+			require.Equal(t, isRefused, b.NeededFormat() == 0)
 		}
+	}
+}
+
+func TestABatchNeedsTheFormatOfItsNewestPart(t *testing.T) {
+	older := record.Part{Topic: "_a", Count: 1, Records: []byte{0}}
+	newer := record.Part{Topic: "b", Count: 1, Records: []byte{0}, If: &record.KeyCondition{IsWhole: true}}
+	for _, parts := range [][]record.Part{{older, newer}, {newer, older}} {
+		require.Equal(t, entry.Format5, (&entry.Batch{Parts: parts}).NeededFormat())
 	}
 }
