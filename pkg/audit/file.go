@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/logd-io/logd/internal/base/files"
 	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/internal/wire/recordjson"
 )
@@ -98,7 +99,7 @@ func newFileReader(path string, r io.Reader) (*fileReader, error) {
 	if err != nil {
 		return nil, err
 	}
-	if bytes.HasPrefix(line, []byte("\ufeff")) || bytes.ContainsAny(line, "\r\x00") {
+	if files.HasMark(line) || bytes.ContainsAny(line, "\r\x00") {
 		return nil, f.broken("its line ends or its encoding were converted, as by an editor or Git; copy digests byte for byte")
 	}
 	if err := recordjson.Decode(line, &f.Header); err != nil {

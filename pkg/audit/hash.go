@@ -26,7 +26,11 @@ type Hash [sha256.Size]byte
 
 // ParseHash parses 64 hex digits, in either case. It ignores white space, quotes and byte-order marks around them.
 func ParseHash(text string) (Hash, error) {
-	b, err := hex.DecodeString(files.Unquote(withoutMarks(text)))
+	text, err := listText(text)
+	if err != nil {
+		return Hash{}, err
+	}
+	b, err := hex.DecodeString(files.Unquote(text))
 	if err != nil || len(b) != sha256.Size {
 		return Hash{}, fmt.Errorf("%.80q is not a hash: write the 64 hex digits that logd audit digest has printed", text)
 	}

@@ -10,9 +10,7 @@ import (
 	"io"
 	"strings"
 
-	"golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/transform"
-
+	"github.com/logd-io/logd/internal/base/files"
 	"github.com/logd-io/logd/internal/wire/recordjson"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
@@ -36,7 +34,7 @@ func ReadLines(r io.Reader) Records {
 		lines.Split(splitLines())
 		number := 1
 		for ; lines.Scan() && lines.Err() == nil; number++ {
-			line := bytes.Trim(lines.Bytes(), " \t\r\ufeff") // cat leaves a byte-order mark before each file
+			line := bytes.Trim(lines.Bytes(), " \t\r"+files.Mark)
 			if len(line) == 0 {
 				continue
 			}
@@ -81,7 +79,7 @@ func decodeText(r io.Reader) (io.Reader, error) {
 	} else if errors.Is(err, io.EOF) {
 		err = nil
 	}
-	return transform.NewReader(r, unicode.BOMOverride(transform.Nop)), err
+	return files.Decode(r), err
 }
 
 func parseLine(line []byte) (*logv1.Record, error) {

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/text/encoding/unicode"
 )
 
-// savedForms returns lines as editors save them, and as a shell passes such a file on.
+// savedForms returns lines as editors save them.
 func savedForms(t *testing.T, lines ...string) []string {
 	windows := strings.Join(lines, "\r\n") + "\r\n"
 	forms := []string{
@@ -19,7 +19,7 @@ func savedForms(t *testing.T, lines ...string) []string {
 	for _, order := range []unicode.Endianness{unicode.LittleEndian, unicode.BigEndian} {
 		wide, err := unicode.UTF16(order, unicode.UseBOM).NewEncoder().String(windows)
 		require.NoError(t, err)
-		forms = append(forms, wide, strings.ReplaceAll(wide, "\x00", ""))
+		forms = append(forms, wide)
 	}
 	return forms
 }
@@ -50,13 +50,24 @@ func TestListsParseAsEditorsSaveThem(t *testing.T) {
 	require.Error(t, err, "two files without a line end between them do not name offset 12")
 }
 
+func TestListsInAnotherEncodingAreRefused(t *testing.T) {
+	// The first is UTF-16 as a shell passes it on.
+	for _, text := range []string{"\xff\xfe12\r\n", "1\x002\x00", "1\xa02"} {
+		_, err := ParseErased(text)
+		require.ErrorContains(t, err, "as UTF-8", "%q", text)
+		_, err = ParseHeads(text)
+		require.ErrorContains(t, err, "as UTF-8", "%q", text)
+	}
+}
+
 func FuzzLists(f *testing.F) {
 	f.Add("\ufeff" + goldenHash + "\r\n")
 	f.Add("\xff\xfe1,3-4\r\n")
 	f.Fuzz(func(t *testing.T, text string) {
 		heads, _ := ParseHeads(text)
+		decoded, _ := listText(text)
 		for _, head := range heads {
-			require.Contains(t, strings.ToLower(withoutMarks(text)), head.String())
+			require.Contains(t, strings.ToLower(decoded), head.String())
 		}
 		erased, _ := ParseErased(text)
 		for _, r := range erased {

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/logd-io/logd/internal/base/files"
 	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/internal/wire/recordjson"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -104,7 +105,7 @@ func hasText(cell string) bool { return strings.TrimSpace(cell) != "" }
 
 // checkForHeader returns whether a later row is the header of another file with the same columns.
 func (t *tableReader) checkForHeader(row []byte, cells []string) (bool, error) {
-	beginsFile := bytes.HasPrefix(row, []byte(byteOrderMark))
+	beginsFile := bytes.HasPrefix(row, []byte(files.Mark))
 	isSame := slices.Equal(cells, t.header)
 	switch {
 	case beginsFile && !isSame:
@@ -181,7 +182,7 @@ func findSeparator(row []byte, columns int) (string, error) {
 func checkIsTable(head []byte) error {
 	switch {
 	case bytes.IndexByte(head, 0) >= 0:
-		return errors.New("it " + hasZeroBytes)
+		return errors.New("it " + isNotUTF8)
 	case likeJSON.Match(head):
 		return errors.New("the input looks like JSON: use -input array or -input documents")
 	}

@@ -42,7 +42,7 @@ func TestCSV(t *testing.T) {
 		"other columns":         {plain, "a,b\n1,2\n\ufeffb,a\n2,1", row, "line 3: a byte-order mark"},
 		"a cell like its name":  {plain, "a\na", `={"a":"a"};`, ""},
 		"Latin-1":               {plain, "a\n\xe9", "", "line 2: it is not UTF-8"},
-		"unmarked UTF-16":       {plain, "\"\x00a\x00\"\x00", "", "iconv -f UTF-16LE"},
+		"unmarked UTF-16":       {plain, "\"\x00a\x00\"\x00", "", "save it as UTF-8"},
 		"JSON":                  {plain, `{"a":1,"b":2}`, "", "looks like JSON"},
 		"keys":                  {Parser{Format: CSV, Fields: byID, Key: "k"}, "id,b\n7,\n,2", `7={"id":"7","b":""};k={"id":"","b":"2"};`, ""},
 		"a missing column":      {Parser{Format: CSV, Fields: byID}, "a,b\n", "", `name one of ["a" "b"]`},

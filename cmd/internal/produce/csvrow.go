@@ -9,6 +9,7 @@ import (
 	"io"
 	"strings"
 
+	"github.com/logd-io/logd/internal/base/files"
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
@@ -17,8 +18,6 @@ import (
 
 // usualSeparators are those that are recognised without a flag.
 const usualSeparators = "\t,;|"
-
-const byteOrderMark = "\ufeff"
 
 var (
 	errOpenQuote  = errors.New("a quoted cell has no closing quote: the input is truncated, or the quote is a stray one")
@@ -34,7 +33,7 @@ func IsSeparator(text string) bool {
 // without its line end. Each of the separators ends a cell. A quote is special only at the beginning of a cell.
 func scanRow(text []byte, separators string, visit func(cell []byte)) (int, error) {
 	ends := separators + "\r\n"
-	start := len(text) - len(bytes.TrimPrefix(text, []byte(byteOrderMark))) // cat leaves the mark of each file
+	start := len(text) - len(files.TrimMark(text))
 	for {
 		end := start
 		for end < len(text) && text[end] == '"' { // a doubled quote closes and reopens the cell

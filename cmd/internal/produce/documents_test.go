@@ -50,7 +50,7 @@ func TestDocuments(t *testing.T) {
 		"an array as document": {documents, "[1]", "=[1];", "use -input array"},
 		"a stray bracket":      {documents, "{}\n]", "={};", "line 2, document 2: invalid"},
 		"too large":            {documents, large, "", "record limit of 1044480 bytes; for a record per element"},
-		"unmarked UTF-16":      {documents, "{\x00}\x00", "", "UTF-16"},
+		"unmarked UTF-16":      {documents, "{\x00}\x00", "", "save it as UTF-8"},
 		"no array":             {array, "", "", "incomplete"},
 		"pages":                {array, "[1,2][]\n\ufeff[3]\n", "=1;=2;=3;", ""},
 		"a mistake's line":     {array, "[\n1,\n{\n\"a\":\nNaN\n}]", "=1;", "line 5, element 2: invalid"},

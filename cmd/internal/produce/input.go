@@ -139,10 +139,10 @@ func ReadValue(name string, r io.Reader) ([]byte, error) {
 // Read returns an Input with a record for each line, row, document or array element of r. It holds about one of them in memory.
 func (p Parser) Read(r io.Reader) Input {
 	return func(yield func(Item, error) bool) {
-		var marked string
+		var isMarked bool
 		var err error
 		if p.Format != Raw {
-			r, marked, err = decode(r)
+			r, isMarked, err = decode(r)
 		}
 		isPlain := p.Format == Auto && p.KeySeparator == "" && !p.isJSON()
 		switch {
@@ -153,11 +153,11 @@ func (p Parser) Read(r io.Reader) Input {
 		case p.Format == Array, p.Format == Documents:
 			p.records(p.documents(r))(yield)
 		default:
-			if isPlain && marked != "" { // binary values may begin like a mark
-				p.Warnf("the input begins with a byte-order mark, so it is read as %s text; -input raw keeps every byte", marked)
+			if isPlain && isMarked { // binary values may begin like a mark
+				p.Warnf("the input begins with a byte-order mark, so it is read as text; -input raw keeps every byte")
 			}
 			isVerbatim := p.Format == Raw || p.Delimiter != ""
-			lines := p.lines(r, isVerbatim || isPlain && marked == "")
+			lines := p.lines(r, isVerbatim || isPlain && !isMarked)
 			if !isVerbatim && !p.isJSON() { // where JSON is needed, a fragment is an error
 				lines = p.warnOfFragments(lines)
 			}
@@ -213,18 +213,16 @@ func (p Parser) lines(r io.Reader, keepCR bool) iter.Seq2[[]byte, error] {
 	}
 }
 
-// These describe a line in another encoding.
-const (
-	hasZeroBytes = "has zero bytes: if it is UTF-16 without a byte-order mark, convert it with 'iconv -f UTF-16LE -t UTF-8'"
-	isNotUTF8    = "is not UTF-8: if it is text, convert it, for example with 'iconv -f WINDOWS-1252 -t UTF-8'"
-)
+// isNotUTF8 describes a line that fails isText.
+const isNotUTF8 = "is not UTF-8: if it is text, save it as UTF-8, or convert it with iconv"
+
+// isText returns whether a line is UTF-8. Zero bytes are valid in it, but come from other encodings or binary data.
+func isText(line []byte) bool { return utf8.Valid(line) && bytes.IndexByte(line, 0) < 0 }
 
 // oddity returns what suggests that a line was saved with another encoding or line end, or "".
 func oddity(line []byte) string {
 	switch {
-	case bytes.IndexByte(line, 0) >= 0:
-		return hasZeroBytes
-	case !utf8.Valid(line):
+	case !isText(line):
 		return isNotUTF8
 	case bytes.IndexByte(bytes.TrimRight(line, "\r"), '\r') >= 0:
 		return `contains carriage returns: if they separate records, use -delimiter '\r'`
@@ -290,7 +288,7 @@ func (p Parser) isFiller(line []byte) bool {
 func (p Parser) parse(text []byte) (line recordjson.Line, err error) {
 	switch {
 	case p.isJSON():
-		return p.parseJSON(bytes.TrimPrefix(text, []byte(byteOrderMark))) // cat leaves the mark of each file
+		return p.parseJSON(files.TrimMark(text))
 	case p.KeySeparator != "":
 		key, value, found := bytes.Cut(bytes.Clone(text), []byte(p.KeySeparator))
 		if !found {

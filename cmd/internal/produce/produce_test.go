@@ -13,6 +13,8 @@ import (
 	"testing/iotest"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/text/encoding"
+	"golang.org/x/text/encoding/unicode"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/logd-io/logd/cmd/internal/consume"
@@ -54,8 +56,12 @@ func TestRead(t *testing.T) {
 		"a part of a magic number": {Parser{}, "PK", "=PK;", ""},
 		"CRLF by default":          {Parser{}, "a\r\n", "=a\r;", "-input text"},
 		"CR alone":                 {Parser{}, "a\rb\r", "=a\rb\r;", "-delimiter"},
-		"UTF-16 by default":        {Parser{}, "\xff\xfea\x00\r\x00\n\x00", "=a;", "read as UTF-16"},
-		"UTF-16 without a mark":    {Parser{}, "a\x00", "=a\x00;", "iconv -f UTF-16LE"},
+		"UTF-16 by default":        {Parser{}, "\xff\xfea\x00\r\x00\n\x00", "=a;", "read as text"},
+		"UTF-16 without a mark":    {Parser{}, "a\x00", "=a\x00;", "save it as UTF-8"},
+		"truncated UTF-16":         {Parser{Format: Text}, "\xff\xfea\x00\n\x00b\x00c", "=a;", "line 2: the text begins like UTF-16, but is truncated"},
+		"UTF-32":                   {Parser{}, "\xff\xfe\x00\x00a\x00\x00\x00", "", "save it as UTF-8"},
+		"big-endian UTF-32":        {Parser{}, "\x00\x00\xfe\xff\x00\x00\x00a", "", "save it as UTF-8"},
+		"a part of a mark":         {Parser{Delimiter: ";"}, "\xef\xbb;\xff\xfe", "=\xef\xbb;=\xff\xfe;", ""},
 		"Latin-1":                  {Parser{}, "a\n\xe9", "=a;=\xe9;", "line 2 is not UTF-8"},
 		"raw":                      {Parser{Format: Raw}, "\xff\xfea\r\n", "=\xff\xfea\r;", ""},
 		"delimiter":                {Parser{Delimiter: "--"}, "a\nb--c--", "=a\nb;=c;", ""},
@@ -83,16 +89,14 @@ func TestRead(t *testing.T) {
 }
 
 func TestEveryEncodingGivesTheSameRecords(t *testing.T) {
-	for _, m := range byteOrderMarks {
-		text := "é\r\n上😀\r\n" // one byte of 上 in UTF-16 is a line feed
-		if m.encoding != nil {
-			var err error
-			text, err = m.encoding.NewEncoder().String(text)
-			require.NoError(t, err)
-		}
-		for _, input := range []string{m.mark + text, zipped(t, m.mark+text)} {
+	for _, e := range []encoding.Encoding{
+		unicode.UTF8, unicode.UTF8BOM, unicode.UTF16(unicode.LittleEndian, unicode.UseBOM), unicode.UTF16(unicode.BigEndian, unicode.UseBOM),
+	} {
+		text, err := e.NewEncoder().String("é\r\n上😀\r\n") // one byte of 上 in UTF-16 is a line feed
+		require.NoError(t, err)
+		for _, input := range []string{text, zipped(t, text)} {
 			got, messages := read(Parser{Format: Text}, iotest.OneByteReader(strings.NewReader(input)))
-			require.Equal(t, "=é;=上😀;", got+messages, m.name)
+			require.Equal(t, "=é;=上😀;", got+messages, e)
 		}
 	}
 }

@@ -51,9 +51,9 @@ func checkFile(path string) (separator string, _ error) {
 	if _, err := tokens.Open(path); err != nil {
 		return "", fmt.Errorf("a proxy would refuse the file: %w", err)
 	}
-	switch {
-	case bytes.IndexByte(stored, 0) >= 0 || bytes.HasPrefix(stored, []byte("\xff\xfe")) || bytes.HasPrefix(stored, []byte("\xfe\xff")):
-		return "", fmt.Errorf("%s is in UTF-16: save it as UTF-8 first", path)
+	switch text, _ := files.UTF8(stored); { // tokens.Open has decoded it too
+	case !bytes.Equal(text, files.TrimMark(stored)): // the old lines and the new one could not both be read
+		return "", fmt.Errorf("%s is in UTF-16, or its lines end in CR: save it as UTF-8 with LF first", path)
 	case len(stored) > 0 && !bytes.HasSuffix(stored, []byte("\n")):
 		return "\n", nil
 	}

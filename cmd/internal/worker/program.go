@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/logd-io/logd/internal/base/files"
 )
 
 // Program is the command that runs for each record.
@@ -60,7 +62,7 @@ func checkScript(head []byte) error {
 	line, _, _ := strings.Cut(string(head), "\n")
 	words := strings.Fields(strings.TrimPrefix(line, "#!"))
 	switch {
-	case strings.HasPrefix(line, "\uFEFF"), strings.HasPrefix(line, "\xff\xfe"), strings.HasPrefix(line, "\xfe\xff"):
+	case files.HasMark(head):
 		return errors.New("it begins with a byte order mark (BOM); save it as UTF-8 without one")
 	case head == nil, bytes.IndexByte(head, 0) >= 0:
 		return nil

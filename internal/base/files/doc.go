@@ -5,9 +5,9 @@
 //
 // Read and ReadText take a size limit, so that a wrong path, such as that of a backup, cannot exhaust the memory.
 //
-// Editors on Windows and PowerShell begin a file with a byte-order mark, or write it in UTF-16. Some
-// programs end lines with a carriage return alone. Every file that people write for logd and logproxy
-// goes through UTF8. Every environment variable goes through Unquote, since it may come from such a file.
+// Editors on Windows and PowerShell begin a file with a byte-order mark, or write it in UTF-16. One decoder handles
+// both, and guesses no other encoding. Decode is for streams and UTF8 for bytes; they let binary data pass. Text and
+// ReadText refuse it. Every environment variable goes through Unquote, since it may come from such a file.
 //
 // # Writing
 //

@@ -1,8 +1,6 @@
 package files
 
 import (
-	"bytes"
-	"errors"
 	"fmt"
 	"io"
 	"io/fs"
@@ -46,27 +44,22 @@ func Read(path string, limit int) ([]byte, error) {
 	return content, err
 }
 
-// ReadText is Read followed by UTF8. It names the encodings that UTF8 cannot convert.
-func ReadText(path string, limit int) ([]byte, error) {
+// ReadText is Read followed by Text.
+func ReadText(path string, limit int) ([]byte, error) { return readWith(Text, path, limit) }
+
+// ReadPEM is Read followed by UTF8. The notes between the blocks may have any encoding, as in exports of PKCS #12.
+func ReadPEM(path string) ([]byte, error) { return readWith(UTF8, path, MaxText) }
+
+func readWith(decode func([]byte) ([]byte, error), path string, limit int) ([]byte, error) {
 	content, err := Read(path, limit)
 	if err != nil {
 		return nil, err
 	}
-	text, err := UTF8(content)
-	if err == nil && isWide(text) {
-		err = errors.New("the file seems to be UTF-32, or UTF-16 without a byte-order mark: save it as UTF-8")
-	}
+	text, err := decode(content)
 	if err != nil {
 		return nil, readError(path, err)
 	}
 	return text, nil
-}
-
-// isWide reports whether text has the share of zero bytes that ASCII has in UTF-16 or UTF-32. Other binary data is left
-// to the file's parser, which may recognise it.
-func isWide(text []byte) bool {
-	head := text[:min(len(text), 64)]
-	return bytes.Count(head, []byte{0}) > len(head)/3 && !bytes.Contains(head, make([]byte, 4))
 }
 
 func readError(path string, err error) error { return &fs.PathError{Op: "read", Path: path, Err: err} }

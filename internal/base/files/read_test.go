@@ -47,8 +47,23 @@ func TestReadTextDecodesOrNamesTheEncoding(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, "a\n", string(got))
 	}
-	for _, content := range []string{"a\x00\n\x00", "\x00a\x00\n", "\xff\xfe\x00\x00a\x00\x00\x00", "\x00\x00\xfe\xff\x00\x00\x00a"} {
+	for content, cause := range map[string]string{
+		"a\nzo\xeb\n":                   "line 2 has invalid UTF-8",
+		"\ufeff\xeb":                    "line 1 has invalid UTF-8",
+		"a\x00\n\x00":                   "zero byte",
+		"\x00\x00\xfe\xff\x00\x00\x00a": "line 1 has invalid UTF-8",
+		"\xff\xfe\x00\x00a\x00\x00\x00": "another encoding",
+		"\xff\xfea\x00\n":               "truncated",
+	} {
 		_, err := files.ReadText(fileWith(t, content), files.MaxText)
+		require.ErrorContains(t, err, cause, "%q", content)
 		require.ErrorContains(t, err, "save it as UTF-8", "%q", content)
 	}
+}
+
+func TestPEMMayHaveNotesInAnyEncoding(t *testing.T) {
+	const pem = "friendlyName: Zo\xeb\n-----BEGIN CERTIFICATE-----\n"
+	got, err := files.ReadPEM(fileWith(t, "\ufeff"+pem))
+	require.NoError(t, err)
+	require.Equal(t, pem, string(got))
 }

@@ -18,7 +18,7 @@ func Seal(line []byte) []byte {
 // Unseal returns the line of a file. ok is false if the file does not verify. Unseal tolerates a byte-order mark and CRLF
 // line endings, which an editor may have added.
 func Unseal(file []byte) (line []byte, ok bool) {
-	file = bytes.ReplaceAll(bytes.TrimPrefix(file, []byte("\ufeff")), []byte("\r\n"), []byte("\n"))
+	file = bytes.ReplaceAll(TrimMark(file), []byte("\r\n"), []byte("\n"))
 	line, _, _ = bytes.Cut(file, []byte("\n"))
 	if !bytes.Equal(file, Seal(line)) {
 		return nil, false

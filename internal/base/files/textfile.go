@@ -1,23 +1,10 @@
 package files
 
 import (
-	"bytes"
 	"errors"
 	"io/fs"
 	"strings"
-
-	"golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/transform"
 )
-
-// UTF8 returns text in UTF-8, without a byte-order mark, and with lines that end in a line feed.
-func UTF8(text []byte) ([]byte, error) {
-	out, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), text)
-	if !bytes.ContainsRune(out, '\n') {
-		out = bytes.ReplaceAll(out, []byte{'\r'}, []byte{'\n'})
-	}
-	return out, err
-}
 
 // quotes are the pairs that can enclose a value: straight quotes, and the curly ones of word processors.
 var quotes = []struct{ open, end string }{{`"`, `"`}, {`'`, `'`}, {"“", "”"}, {"‘", "’"}}

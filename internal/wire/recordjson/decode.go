@@ -15,11 +15,13 @@ import (
 // ErrTrailingText says that a text goes on after its JSON value.
 var ErrTrailingText = errors.New("text follows the JSON value")
 
+var errNotUTF8 = errors.New("the text is not UTF-8: save it as UTF-8")
+
 // Decode decodes text, which must be one value without unknown fields, into v. Its errors name no Go types.
 func Decode(text []byte, v any) error {
 	// encoding/json would silently replace invalid bytes, and so change the record.
 	if !utf8.Valid(text) || bytes.IndexByte(text, 0) >= 0 {
-		return errors.New("the text is not UTF-8")
+		return errNotUTF8
 	}
 	dec := json.NewDecoder(bytes.NewReader(text))
 	dec.DisallowUnknownFields()

@@ -9,6 +9,7 @@ import (
 	"iter"
 	"strings"
 
+	"github.com/logd-io/logd/internal/base/files"
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
@@ -122,7 +123,7 @@ func sequence(walk func(emitFunc) error) iter.Seq2[[]byte, error] {
 
 // hasDocument returns whether another document follows. It drops a byte-order mark, which cat leaves before each file.
 func (s *Stream) hasDocument() bool {
-	const mark = "\ufeff"
+	const mark = files.Mark
 	for s.dec.More() {
 		s.advance()
 		if !bytes.HasPrefix(s.window.unparsed.Bytes(), []byte(mark[:1])) {
@@ -281,7 +282,7 @@ func (s *Stream) fail(err error) error {
 	case errors.Is(err, s.window.err) && !errors.Is(err, io.EOF):
 		return err
 	case bytes.HasPrefix(text[offset:], []byte{0}):
-		return errors.New("the text is not UTF-8: it has zero bytes, as UTF-16 without a byte-order mark does")
+		return errNotUTF8
 	}
 	return explain(err)
 }

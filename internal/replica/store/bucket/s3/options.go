@@ -242,7 +242,7 @@ func (s *Store) trust(caFile string) (err error) {
 }
 
 func readAuthorities(caFile string) (*x509.CertPool, error) {
-	pem, err := files.ReadText(caFile, files.MaxText)
+	pem, err := files.ReadPEM(caFile)
 	if err != nil {
 		return nil, fmt.Errorf("read the CA file: %w", err)
 	}
