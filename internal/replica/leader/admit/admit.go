@@ -56,8 +56,6 @@ type Config struct {
 //
 // Its methods take a batch by value. A pointer that passes through an interface would move each batch to the heap.
 type Leader interface {
-	// Gate returns the batch with those groups refused that need a newer format than the cluster has.
-	Gate(b batcher.Batch) (batcher.Batch, error)
 	// CheckEmptyLog refuses a cluster's first record while its bucket may hold a log that the disks have lost.
 	CheckEmptyLog() error
 	// CheckSpace refuses a batch while too few disks have free space. The progress of consumers may use the reserve.
@@ -154,8 +152,7 @@ func (s *Submitter) submit(b batcher.Batch, keyRetries int) (*batcher.PendingBat
 	return leader.Queue(b)
 }
 
-// checkNode returns the leader that takes the batch, or the reason why this node cannot. It refuses the groups that
-// the cluster's format does not allow.
+// checkNode returns the leader that takes the batch, or the reason why this node cannot.
 func (s *Submitter) checkNode(b *batcher.Batch) (Leader, error) {
 	leader, err := s.cfg.Leader()
 	if err != nil {
@@ -165,10 +162,6 @@ func (s *Submitter) checkNode(b *batcher.Batch) (Leader, error) {
 	// for example, a key would go to the wrong one. The server waits for a new leader, and a proxy retries.
 	if !b.HasOnlyMarks() && !s.cfg.HasAppliedLog() {
 		return nil, batcher.ErrDraining
-	}
-	*b, err = leader.Gate(*b)
-	if err != nil {
-		return nil, err
 	}
 	if err := leader.CheckEmptyLog(); err != nil {
 		return nil, err

@@ -20,7 +20,6 @@ import (
 func TestTheChecksRefuseInTheirOrder(t *testing.T) {
 	n := newNode(t)
 	n.leaderErr = errors.New("not the leader")
-	n.gateErr = errors.New("old format")
 	n.emptyLogErr = errors.New("empty log")
 	n.spaceErr = errors.New("low disk")
 	n.isInDoubt = true
@@ -32,7 +31,7 @@ func TestTheChecksRefuseInTheirOrder(t *testing.T) {
 
 	require.ErrorAs(t, n.refusal(b), new(*record.InvalidError))
 	b.Count--
-	for _, fault := range []*error{&n.leaderErr, &n.gateErr, &n.emptyLogErr, &n.spaceErr} {
+	for _, fault := range []*error{&n.leaderErr, &n.emptyLogErr, &n.spaceErr} {
 		require.ErrorIs(t, n.refusal(b), *fault)
 		*fault = nil
 	}

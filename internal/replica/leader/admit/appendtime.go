@@ -13,7 +13,7 @@ import (
 
 // setAppendTimes gives that time to the records of a native batch. prepareKafka does it for Kafka's clients.
 func (s *Submitter) setAppendTimes(b *batcher.Batch) error {
-	if b.IsKafka() || b.IsDeadLetter || s.cfg.Catalog.Format() < entry.Format5 {
+	if b.IsKafka() || b.IsDeadLetter {
 		return nil
 	}
 	isCloned := false

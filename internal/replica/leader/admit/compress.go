@@ -62,8 +62,7 @@ func newCompressor(reg prometheus.Registerer, logger hclog.Logger) *compressor {
 // framesOf returns the frames of a large part, or nil if it stays plain.
 func (s *Submitter) framesOf(p record.Part) []record.Frame {
 	t, err := s.cfg.Catalog.Find(p.Topic)
-	// The gate has seen the part without frames, so the format is checked here.
-	if err != nil || t.Config.Compression != record.Zstd || s.cfg.Catalog.Format() < entry.Format5 {
+	if err != nil || t.Config.Compression != record.Zstd {
 		return nil
 	}
 	return s.compressor.compress(t.ID, &p)

@@ -16,7 +16,6 @@ import (
 
 func newCompressingNode(t *testing.T) *node {
 	n := newNode(t)
-	n.apply(entry.SetFormat(entry.Format5, entry.Limits{Max: 99, PerMinute: 99}))
 	for _, name := range []string{"small", "other"} {
 		n.create(name, record.TopicConfig{Compression: record.Zstd})
 	}

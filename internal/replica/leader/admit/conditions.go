@@ -4,17 +4,12 @@ import (
 	"slices"
 
 	"github.com/logd-io/logd/internal/replica/leader/batcher"
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
-// widenConditions makes "absent" and "present" on a bare name cover all partitions, from format 5 on. It does so even if the
-// topic has one partition, since a growth may overtake the batch. An offset covers them only if its client has said in which
-// partition it counts.
+// widenConditions makes "absent" and "present" on a bare name cover all partitions. It does so even if the topic has one
+// partition, since a growth may overtake the batch. An offset covers them only if its client has said in which partition it counts.
 func (s *Submitter) widenConditions(b *batcher.Batch) {
-	if s.cfg.Catalog.Format() < entry.Format5 {
-		return
-	}
 	isCloned := false
 	for from, group := range record.Groups(b.Parts) {
 		for i := range group {

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/internal/replica/leader/batcher"
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
@@ -37,12 +36,11 @@ func (s *Submitter) prepareKafka(b *batcher.Batch) {
 		s.nameTransaction(first.Kafka)
 		// All partitions have the same configuration, but only the first has Kafka's settings.
 		t, _ := s.cfg.Catalog.Find(record.BaseTopic(first.Topic))
-		format := s.cfg.Catalog.Format()
-		if err := guardsFor(t.KafkaSettings, format, b.Timestamp).check(group); err != nil {
+		if err := guardsFor(t.KafkaSettings, b.Timestamp).check(group); err != nil {
 			b.Refuse(at, len(group), err)
 			continue
 		}
-		if format >= entry.Format5 && t.KafkaSettings.HasAppendTime() {
+		if t.KafkaSettings.HasAppendTime() {
 			first.Kafka.AppendTime = b.Timestamp
 			for i := range group {
 				setAppendTime(&group[i], b.Timestamp, nil)
@@ -58,7 +56,7 @@ func (s *Submitter) prepareKafka(b *batcher.Batch) {
 		if s.needsWriter(first.Topic) {
 			growth = record.WriterBytes(b.Principal)
 		}
-		size, err := sizesFor(t.KafkaSettings, format, limit, growth).measure(group)
+		size, err := sizesFor(t.KafkaSettings, limit, growth).measure(group)
 		if err == nil && size > bytesLeft {
 			err = &batcher.OverloadedError{RetryAfter: crowdedRetryAfter, Why: "the batches that a proxy has sent together exceed one entry"}
 		}

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/kafkaconf"
 	"github.com/logd-io/logd/internal/wire/kafkaerr"
 	"github.com/logd-io/logd/internal/wire/record"
@@ -16,11 +15,8 @@ type kafkaGuards struct {
 	stamp int64 // the timestamp that the leader has given to the records without one, in unix ns
 }
 
-// guardsFor returns the guards of a topic with those settings. Before format 5, they have no effect.
-func guardsFor(settings record.KafkaSettings, format int, stamp int64) kafkaGuards {
-	if format < entry.Format5 {
-		settings = ""
-	}
+// guardsFor returns the guards of a topic with those settings.
+func guardsFor(settings record.KafkaSettings, stamp int64) kafkaGuards {
 	return kafkaGuards{Guards: kafkaconf.GuardsOf(settings), stamp: stamp}
 }
 
@@ -31,9 +27,7 @@ func (g kafkaGuards) check(group []record.Part) error {
 	}
 	// Producers' clocks are compared with the wall clock. After that has jumped back, the stamp stays ahead of it for a while.
 	now := time.Now().UnixMilli()
-	// An older proxy says neither the sent size nor the codec. In doubt the limit applies.
-	mayBeCompressed := group[0].Kafka.IsCompressed || group[0].Kafka.SentBytes == 0
-	limitsSize := mayBeCompressed && g.Decompressed != kafkaconf.NoGuards.Decompressed
+	limitsSize := group[0].Kafka.IsCompressed && g.Decompressed != kafkaconf.NoGuards.Decompressed
 	first, _, _ := record.Cut(group[0].Records)
 	baseMillis := g.sentMillis(first)
 	index := 0

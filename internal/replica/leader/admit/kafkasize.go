@@ -12,17 +12,13 @@ import (
 // kafkaSizes has the limits for one batch of a Kafka client.
 type kafkaSizes struct {
 	kafkaconf.SizeLimits
-	format int
 	batch  int // the bytes that the leader's disk reserve allows
 	growth int // the bytes that each record is about to gain, in an append-only topic
 }
 
-// sizesFor returns the limits of a topic with those settings. Before format 5, max.message.bytes has no effect.
-func sizesFor(settings record.KafkaSettings, format, batch, growth int) kafkaSizes {
-	if format < entry.Format5 {
-		settings = ""
-	}
-	return kafkaSizes{SizeLimits: kafkaconf.SizeLimitsOf(settings), format: format, batch: batch, growth: growth}
+// sizesFor returns the limits of a topic with those settings.
+func sizesFor(settings record.KafkaSettings, batch, growth int) kafkaSizes {
+	return kafkaSizes{SizeLimits: kafkaconf.SizeLimitsOf(settings), batch: batch, growth: growth}
 }
 
 // measure returns the size that a group will have in the log. If that or one of its records is too large, it returns an
@@ -60,13 +56,7 @@ func (k kafkaSizes) checkSent(group []record.Part) error {
 	if k.SentBatch < 0 {
 		return nil
 	}
-	sent := int(group[0].Kafka.SentBytes)
-	if sent == 0 { // an older proxy does not say it, and the uncompressed size is the safe guess
-		for i := range group {
-			sent += len(group[i].Records)
-		}
-	}
-	if sent > k.SentBatch {
+	if sent := int(group[0].Kafka.SentBytes); sent > k.SentBatch {
 		return record.TooLarge("records", fmt.Sprintf("a batch of %d bytes exceeds the topic's max.message.bytes of %d; send smaller batches, or raise that setting", sent, k.SentBatch))
 	}
 	return nil
@@ -91,8 +81,6 @@ func (k kafkaSizes) judgePart(p *record.Part, index uint32) (why string) {
 	const rest = "; its whole batch is refused, so send any other records again"
 	switch {
 	case size <= record.MaxBytes:
-	case k.format < entry.Format5:
-		return fmt.Sprintf("record %d has %d bytes, the limit is %d until logd operator upgrade has switched the cluster to format 5"+rest, index, size, record.MaxBytes)
 	case keyAndHeaders > record.MaxBytes:
 		// An erasure keeps the key, and a tombstone the headers too. Both must fit an ordinary part.
 		return fmt.Sprintf("the key and headers of record %d have %d bytes, the limit is %d"+rest, index, keyAndHeaders, record.MaxBytes)

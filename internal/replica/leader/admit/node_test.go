@@ -30,7 +30,7 @@ type node struct {
 	machine *machine.Machine
 	catalog *catalog.Catalog
 
-	leaderErr, gateErr, emptyLogErr, spaceErr, tokenErr error
+	leaderErr, emptyLogErr, spaceErr, tokenErr error
 
 	isInDoubt     bool
 	isApplyingLog bool
@@ -55,7 +55,7 @@ func newNode(t *testing.T) *node {
 		GrowthError:   func(string, int) error { return errGrowth },
 		Catalog:       n.catalog, Consumers: n, Reserve: n, Logger: hclog.NewNullLogger(),
 	})
-	n.apply(entry.SetFormat(entry.FormatExtended, entry.Limits{Max: 99, PerMinute: 99}))
+	n.apply(entry.SetFormat(entry.NewestFormat, entry.Limits{Max: 99, PerMinute: 99}))
 	n.create("plain", record.TopicConfig{})
 	n.create("audit", record.TopicConfig{AppendOnly: true})
 	n.create("state", record.TopicConfig{Keys: record.KeysNewest})
@@ -109,8 +109,6 @@ func (n *node) refusal(b batcher.Batch) error {
 	require.Equal(n.t, notedBytes, n.notedBytes)
 	return err
 }
-
-func (n *node) Gate(b batcher.Batch) (batcher.Batch, error) { return b, n.gateErr }
 
 func (n *node) CheckEmptyLog() error { return n.emptyLogErr }
 

@@ -5,7 +5,6 @@ import (
 	"sync"
 
 	"github.com/logd-io/logd/internal/replica/leader/batcher"
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
@@ -55,9 +54,6 @@ func (s *Submitter) addWriters(b *batcher.Batch) error {
 	if b.IsKafka() {
 		return nil // prepareKafka has added them
 	}
-	if s.cfg.Catalog.Format() < entry.FormatExtended {
-		return nil // this format has no append-only topics
-	}
 	selected := make([]int, 0, record.MaxParts)
 	records := 0
 	for i := range b.Parts {
@@ -76,7 +72,7 @@ func (s *Submitter) addWriters(b *batcher.Batch) error {
 	// The check precedes the allocation, since tiny records grow to many times their size.
 	if growth := record.WriterBytes(b.Principal); b.RecordBytes()+records*growth > b.MaxBytes() {
 		// A part may have the records of many clients, and later batches would overtake it. If the whole batch is refused,
-		// a proxy of any version resends its requests one by one, in order.
+		// a proxy resends its requests one by one, in order.
 		return s.cfg.GrowthError(b.Parts[selected[0]].Topic, growth)
 	}
 	// The digests of request ids must cover the records as the client sent them. A retry gets another salt, or none if the

@@ -40,18 +40,17 @@ const (
 
 // Config connects a Batcher with one instance of Raft.
 type Config struct {
-	Apply      func(payload []byte) raft.ApplyFuture // its response is an *ApplyResult
-	NotLeader  func() error                          // returns the error for a batch that was certainly not appended
-	Term       func() uint64                         // returns Raft's current term
-	HasDigests func() bool                           // ignored: every request id gets digests
-	Log        *commitlog.Log
-	State      State
-	Topics     *catalog.Catalog
-	MaxBytes   int64           // limit on the total size of the batches that wait or are in flight
-	RoundTime  time.Duration   // rounds grow beyond minRoundBytes only while they take less
-	Done       chan struct{}   // closed when Raft is gone; ends its open futures
-	Stop       <-chan struct{} // closed after Done
-	Metrics    *Metrics
+	Apply     func(payload []byte) raft.ApplyFuture // its response is an *ApplyResult
+	NotLeader func() error                          // returns the error for a batch that was certainly not appended
+	Term      func() uint64                         // returns Raft's current term
+	Log       *commitlog.Log
+	State     State
+	Topics    *catalog.Catalog
+	MaxBytes  int64           // limit on the total size of the batches that wait or are in flight
+	RoundTime time.Duration   // rounds grow beyond minRoundBytes only while they take less
+	Done      chan struct{}   // closed when Raft is gone; ends its open futures
+	Stop      <-chan struct{} // closed after Done
+	Metrics   *Metrics
 }
 
 // State gives access to the state machine, which applies no entry while it is locked.
@@ -119,7 +118,7 @@ func (b *Batcher) Run() {
 }
 
 // Submit queues a batch that has passed Check. It does not wait for Raft, but may read the log for a known request id.
-// After an error it has queued nothing. The cluster must have format 3: in an older one, digests stop the state machine.
+// After an error it has queued nothing.
 func (b *Batcher) Submit(batch Batch) (*PendingBatch, error) {
 	pieceBytes, err := batch.pieceBytes()
 	if err != nil {

@@ -104,11 +104,6 @@ func (b *Batcher) bindToTerm(p *PendingBatch, m *machine.Machine) error {
 // requestMu is held.
 func (b *Batcher) checkRequests(p *PendingBatch) error {
 	batch := &p.batch
-	if batch.Legacy {
-		if err := b.checkLegacyReuse(batch.stored()); err != nil {
-			return err
-		}
-	}
 	for at, group := range record.Groups(batch.Parts) {
 		if !hasRequestID(group[0]) || group[0].Refused {
 			continue

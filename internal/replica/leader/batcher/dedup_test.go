@@ -26,7 +26,7 @@ type rig struct {
 
 func newRig(t *testing.T) *rig {
 	r := newLegacyRig(t)
-	r.apply(format3)
+	r.apply(newestFormat)
 	return r
 }
 
@@ -94,6 +94,15 @@ func (r *rig) refusal(b Batch) error {
 	return err
 }
 
+// failure commits a batch, and returns the error of its outcome.
+func (r *rig) failure(b Batch) error {
+	r.t.Helper()
+	p := r.submit(b)
+	r.commit()
+	_, err := p.Result()
+	return err
+}
+
 func field(number protowire.Number, value string) string {
 	return string(protowire.AppendString(protowire.AppendTag(nil, number, protowire.BytesType), value))
 }
@@ -142,10 +151,10 @@ func TestARequestIDIsForOneRecord(t *testing.T) {
 	r := newRig(t)
 	r.submit(withRecords(Batch{Count: 1}, records("")))
 	r.submitWithoutDigests(legacyWithID("one"))
-	require.Equal(t, &ReusedError{InFlight: true}, r.refusal(legacyWithID("two")))
+	require.Equal(t, &ReusedError{Offset: 1}, r.failure(legacyWithID("two")), "the first use was in flight")
 	require.True(t, r.produce(legacyWithID("one")).Duplicate)
 	require.Empty(t, r.inFlight.requests, "also if no caller asks for the result")
-	require.Equal(t, &ReusedError{Offset: 1}, r.refusal(legacyWithID("two")))
+	require.Equal(t, &ReusedError{Offset: 1}, r.failure(legacyWithID("two")))
 	r.cfg.Log.SetLowest(2)
 	require.EqualValues(t, 1, r.produce(legacyWithID("two")).FirstOffset, "a deleted record counts as equal")
 	require.EqualValues(t, 2, r.m.Next)

@@ -12,7 +12,7 @@ import (
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
-var format3 = entry.SetFormat(entry.FormatTables, entry.Limits{Max: 9, RequestIDs: 6, RequestIDAge: time.Hour})
+var newestFormat = entry.SetFormat(entry.NewestFormat, entry.Limits{Max: 9, RequestIDs: 6, RequestIDAge: time.Hour})
 
 func TestDigestsArePartOfTheFormat(t *testing.T) {
 	b := groupWithID("v", "a", "b")
@@ -21,7 +21,7 @@ func TestDigestsArePartOfTheFormat(t *testing.T) {
 	require.Equal(t, "3d706a2cd301908d [ff9d43cb 8722f2f9]", fmt.Sprintf("%x %x", b.principal, b.digests))
 }
 
-func TestFormat3ReadsNoRecordsBack(t *testing.T) {
+func TestDigestsSpareReadingRecordsBack(t *testing.T) {
 	r := newRig(t)
 	r.cfg.Topics = nil
 	first, reuse := legacyWithID("one"), legacyWithID("two")
@@ -37,7 +37,7 @@ func TestFormat3ReadsNoRecordsBack(t *testing.T) {
 	}
 
 	require.True(t, r.produce(first).Duplicate)
-	require.Equal(t, &ReusedError{}, r.refusal(reuse))
+	require.Equal(t, &ReusedError{}, r.failure(reuse))
 	require.Equal(t, &ReusedError{}, r.refusal(withDone(groupWithID("two", "default"))))
 	require.Equal(t, []PartResult{{Duplicate: true}}, r.produce(groupWithID("one", "default")).Parts)
 	require.Equal(t, &PartialRetryError{Topic: "default"}, r.produce(groupWithID("one", "a", "default")).Parts[0].Err)
@@ -54,7 +54,7 @@ func TestRetriesCrossTheSwitch(t *testing.T) {
 	r.submitWithoutDigests(applied)
 	r.commit()
 	r.submitWithoutDigests(inFlight)
-	r.apply(format3)
+	r.apply(newestFormat)
 	for i := range byte(20) {
 		r.produce(withRequestID(legacyWithID("noise"), record.Key{2, i}))
 	}
@@ -62,7 +62,7 @@ func TestRetriesCrossTheSwitch(t *testing.T) {
 	for _, b := range []Batch{applied, legacyWithID("one"), groupWithID("one", "a")} {
 		require.Equal(t, []PartResult{{Duplicate: true}}, r.produce(b).Parts)
 	}
-	require.Equal(t, &ReusedError{}, r.refusal(legacyWithID("two")))
+	require.Equal(t, &ReusedError{}, r.failure(legacyWithID("two")))
 	require.Equal(t, &ReusedError{}, r.refusal(withDone(groupWithID("two", "a"))))
 	require.Equal(t, &ReusedError{}, r.produce(groupWithID("two", "a")).Parts[0].Err)
 }

@@ -7,8 +7,7 @@ import (
 )
 
 // The leader sometimes decides about a group by the records that its key has. A write of that key may be in flight meanwhile, and
-// come between the decision and the group. A watch rules that out. Unlike a condition, it leaves no trace in the entry, so it covers
-// all partitions in every format.
+// come between the decision and the group. A watch rules that out. Unlike a condition, it leaves no trace in the entry.
 
 // KeyWatch refuses a group if its key may have got a record since the leader has looked.
 type KeyWatch struct {

@@ -61,7 +61,7 @@ func inCluster(t *testing.T, test func(*testing.T, *cluster)) {
 		defer log.Close()
 		c := &cluster{t: t, topics: catalog.New(log), m: machine.New(), changed: make(chan struct{})}
 		c.Coordinator = New(func() error { return errElsewhere }, hclog.NewNullLogger(), nil)
-		c.apply(entry.SetFormat(entry.FormatExtended, entry.Limits{Max: 2000, PerMinute: 2000, Cursors: 2000, Queues: 9, Share: entry.Counts{Topics: 9, Cursors: 9, Queues: 9}, Jobs: 9}))
+		c.apply(entry.SetFormat(entry.NewestFormat, entry.Limits{Max: 2000, PerMinute: 2000, Cursors: 2000, Queues: 9, Share: entry.Counts{Topics: 9, Cursors: 9, Queues: 9}, Jobs: 9}))
 		c.topics.Load(c.m)
 		var running sync.WaitGroup
 		running.Go(func() { c.Run(t.Context(), c) })

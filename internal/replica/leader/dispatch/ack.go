@@ -136,17 +136,15 @@ func (r *round) renew(m *record.Mark, a *Ack) machine.Verdict {
 		return v
 	}
 	j := r.table.Get(m.Offset)
-	l := r.adopt(*m)
-	if l == nil {
-		v := machine.VerdictOf(r.table.Judge(m, r.rules()))
-		if _, ok := r.cancelled[m.Offset]; ok && v == machine.AlreadyDone && a.Action == Extend {
-			return machine.Stale // workers take AlreadyDone for the effect of their own produce, and go on
-		} else if v != machine.Accepted {
-			return v
-		}
-		j.Lease = m.Term
-		l = r.leaseOf(&j)
+	v := machine.VerdictOf(r.table.Judge(m, r.rules()))
+	if _, ok := r.cancelled[m.Offset]; ok && v == machine.AlreadyDone && a.Action == Extend {
+		return machine.Stale // workers take AlreadyDone for the effect of their own produce, and go on
 	}
+	if v != machine.Accepted {
+		return v
+	}
+	j.Lease = m.Term
+	l := r.leaseOf(&j)
 	if l.isEnding && a.Action == Extend {
 		// The end of the lease is in flight. The worker would count on a job that another one is about to get.
 		return machine.Stale

@@ -8,22 +8,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/wire/record"
 )
-
-func TestTheLeaderOffersBatchTokensFromTheSwitchOn(t *testing.T) {
-	inFormat(t, entry.FormatTables, func(t *testing.T, l *leader) {
-		l.fill(1)
-		for _, want := range []bool{false, true} {
-			s, err := l.d.Next(l.ctx, alice, billing, "", 0)
-			require.NoError(t, err)
-			require.Equal(t, want, s.BatchTokens)
-			l.apply(entry.SetFormat(entry.FormatExtended, limits))
-		}
-	})
-}
 
 // batchReader is an instance of a service that reads as the HTTP API does. Only every third record has an output.
 type batchReader struct {
@@ -35,6 +22,7 @@ func (r *batchReader) take(l *leader, n, end record.Offset) {
 	s, err := l.d.Next(l.ctx, alice, billing, r.done, 0)
 	require.NoError(l.t, err)
 	if s.Found {
+		require.True(l.t, s.BatchTokens)
 		require.Zero(l.t, s.Done.Span, "the span of the previous batch")
 		first := s.Done.Offset - 1
 		r.batch = s.Done // all records have one append time, and so one record check
@@ -70,7 +58,7 @@ func (r *batchReader) finish(l *leader) (outputs []record.Offset) {
 func TestRacingBatchesGiveEachRecordOneOutput(t *testing.T) {
 	const end = 151
 	for seed := range uint64(10) {
-		inFormat(t, entry.FormatExtended, func(t *testing.T, l *leader) {
+		withLeader(t, func(t *testing.T, l *leader) {
 			rng := rand.New(rand.NewPCG(seed, 0))
 			l.fill(end)
 			readers := []*batchReader{{}, {}}

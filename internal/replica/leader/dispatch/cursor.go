@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/logd-io/logd/internal/base/limits/membudget"
@@ -30,7 +29,6 @@ type cursor struct {
 	turn       cursorTurn   // only in partition 0
 	window     cursorWindow // only in partition 0
 	safe       safeRange
-	head       atomic.Pointer[cursorHead]
 	readers    readers
 }
 
@@ -42,14 +40,13 @@ type Step struct {
 	Done     record.Mark  // for the next call, with its record check
 	Skipped  uint64       // records that retention deleted before they were read
 	Position record.Position
-	// BatchTokens says that the cluster accepts the done token of a batch; see record.Mark.Span. It is false if the next
+	// BatchTokens says that the caller may use the done token of a batch; see record.Mark.Span. It is false if the next
 	// record may have to come from another partition (D9).
 	BatchTokens bool
 	// BatchEnd, if not 0, is the offset up to which the caller may read on in this partition, and keep each key's order (D9).
 	BatchEnd record.Offset
 
-	recordPosition record.Position
-	ends           *windowEnds // if not nil, the step looks for no record beyond them
+	ends *windowEnds // if not nil, the step looks for no record beyond them
 }
 
 // Next returns the first record after both the done token and the cursor's own offset. If there is none yet, it waits
@@ -167,7 +164,7 @@ func (t *term) step(r catalog.ConsumerView, s *Step) error {
 	cur, next := t.cursorState(r.Consumer)
 	s.Done.Offset = max(s.Done.Offset, next)
 	s.Position = r.Topic.Position
-	s.BatchTokens = r.Format >= entry.FormatExtended
+	s.BatchTokens = true
 	end := r.Topic.ReadEnd()
 	if s.ends != nil {
 		end = min(end, s.ends.of(partitionOf(r.Topic.Name)))
@@ -190,7 +187,6 @@ func (t *term) step(r catalog.ConsumerView, s *Step) error {
 		s.Done.Offset = rec.next
 		if !rec.isHole {
 			s.Found = true
-			s.recordPosition = rec.position
 			s.Record = bytes.Clone(rec.data)
 			s.Done.Epoch = tokenEpoch(&r, rec.appended)
 			s.Times = record.Times{Appended: rec.appended, Due: rec.due}

@@ -97,7 +97,7 @@ type term struct {
 }
 
 // Lead sets the term in which the node serves as leader, or 0 if it does not lead. A change ends all waiting
-// calls. One goroutine at a time may call it. A term must not begin before the switch to format 3.
+// calls. One goroutine at a time may call it. A term must not begin before the migration of an old format.
 func (d *Dispatcher) Lead(number uint64) {
 	old := d.current.Load()
 	if old != nil && old.number == number {
@@ -146,7 +146,7 @@ func (t *term) lookup(name record.Consumer) (catalog.ConsumerView, error) {
 	case errors.Is(err, catalog.ErrNotFound):
 		return r, refusal(name, machine.NotFound)
 	case name.Queue && r.Consumer != nil && r.Consumer.Jobs == nil:
-		// The catalog shows the switch to format 3 a moment before the job tables that the switch creates.
+		// The catalog shows the migration of format 2 a moment before the job tables that it creates.
 		return r, t.raft.Refusal()
 	}
 	return r, err

@@ -14,16 +14,16 @@ import (
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
-func (l *leader) limitRows(format int, rows uint32) {
+func (l *leader) limitRows(rows uint32) {
 	small := limits
 	small.Jobs = rows
-	l.apply(entry.SetFormat(format, small))
+	l.apply(entry.SetFormat(l.m.Format(), small))
 }
 
 // Q5
 func TestOneOwnerCannotTakeAllRows(t *testing.T) {
-	inFormat(t, entry.FormatTables, func(t *testing.T, l *leader) {
-		l.limitRows(entry.FormatTables, 80)
+	withLeader(t, func(t *testing.T, l *leader) {
+		l.limitRows(80) // each of the two owners gets 10 more
 		l.receive(all, "")
 		l.appendPart(record.Part{Topic: "shop", Count: 99, Records: make([]byte, 99)})
 		shopTakes := func(queue string) int {
@@ -32,11 +32,7 @@ func TestOneOwnerCannotTakeAllRows(t *testing.T) {
 			return l.state(name).JobRows
 		}
 		require.Equal(t, 80, shopTakes("send"))
-		require.Equal(t, machine.TooManyJobs, l.schedule(time.Hour, 1))
 		l.fill(5)
-		l.requireLimit("queues.max_jobs")
-
-		l.limitRows(entry.FormatExtended, 80) // each of the two owners gets 10 more
 		require.Zero(t, shopTakes("archive"), "another queue brings no other share")
 		l.send(dispatch.Ack{Action: dispatch.GiveUp, Receipts: l.receive(all, "0/1 1/1 2/1 3/1 4/1")})
 		require.Zero(t, l.d.SweepRows(l.ctx), "the shop's backlog costs no dead job")
@@ -59,7 +55,7 @@ func TestSettledLettersGoOnceTheyArePassed(t *testing.T) {
 			l.apply(entry.ChangeTopic(entry.TopicChange{Op: entry.Trim, Name: "orders.dead", First: to, Floor: 2 + record.Position(to)}))
 		},
 	} {
-		inFormat(t, entry.FormatExtended, func(t *testing.T, l *leader) {
+		withLeader(t, func(t *testing.T, l *leader) {
 			l.fill(2)
 			l.send(dispatch.Ack{Action: dispatch.GiveUp, Receipts: l.receive(all, "0/1 1/1")})
 			_, err := l.d.Cancel(l.ctx, mail, []record.Offset{0, 1})
@@ -78,7 +74,7 @@ func TestSettledLettersGoOnceTheyArePassed(t *testing.T) {
 }
 
 func TestSettledLettersMakeWayAfterDeadJobs(t *testing.T) {
-	inFormat(t, entry.FormatExtended, func(t *testing.T, l *leader) {
+	withLeader(t, func(t *testing.T, l *leader) {
 		l.fill(2)
 		l.send(dispatch.Ack{Action: dispatch.GiveUp, Receipts: l.receive(all, "0/1 1/1")})
 		saved := jobs.New(0)
@@ -86,7 +82,7 @@ func TestSettledLettersMakeWayAfterDeadJobs(t *testing.T) {
 			saved.Settle(i*jobs.BlockLetters + 5)
 		}
 		l.apply(entry.ChangeConsumer(entry.ConsumerChange{Op: entry.Restore, Progress: l.state(mail).Progress, Pages: slices.Collect(saved.SettledDiff(nil))}))
-		l.limitRows(entry.FormatExtended, 10)
+		l.limitRows(10)
 		require.Equal(t, dispatch.Eviction{Queue: mail, Dead: 2}, l.d.SweepRows(l.ctx))
 		require.Equal(t, dispatch.Eviction{Queue: mail, Settled: 3}, l.d.SweepRows(l.ctx))
 		require.Zero(t, l.d.SweepRows(l.ctx))

@@ -314,7 +314,7 @@ func TestAFullTableStillDrains(t *testing.T) {
 	withLeader(t, func(t *testing.T, l *leader) {
 		tiny := limits
 		tiny.Jobs = 10
-		l.apply(entry.SetFormat(entry.FormatTables, tiny))
+		l.apply(entry.SetFormat(entry.NewestFormat, tiny))
 		l.receive(all, "")
 		require.Equal(t, machine.Accepted, l.schedule(time.Second, 7))
 		require.Equal(t, machine.TooManyJobs, l.schedule(time.Second, 1))
@@ -344,7 +344,7 @@ func TestAMisspeltQueueTakesNothingFromOthers(t *testing.T) {
 	withLeader(t, func(t *testing.T, l *leader) {
 		small := limits
 		small.Jobs = 100
-		l.apply(entry.SetFormat(entry.FormatTables, small))
+		l.apply(entry.SetFormat(entry.NewestFormat, small))
 		l.everyState()
 		l.schedule(time.Hour, 50)
 		_, _, err := l.d.Receive(l.ctx, alice, record.Consumer{Topic: "orders", Name: "mial", Queue: true}, all)

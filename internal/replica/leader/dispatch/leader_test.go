@@ -47,7 +47,7 @@ type leader struct {
 
 // withLeader runs test in virtual time, with a leader that has the empty topic "orders".
 func withLeader(t *testing.T, test func(t *testing.T, l *leader)) {
-	inFormat(t, entry.FormatTables, test)
+	inFormat(t, entry.NewestFormat, test)
 }
 
 var limits = entry.Limits{Max: 9, PerMinute: 9, Cursors: 999, Queues: 9, Share: entry.Counts{Topics: 9, Cursors: 999, Queues: 9}, Jobs: 2_000_000}
@@ -68,7 +68,7 @@ func inFormat(t *testing.T, format int, test func(t *testing.T, l *leader)) {
 	})
 }
 
-// elect begins a new term, over a machine that is restored from a checkpoint. The dispatcher leads only in format 3.
+// elect begins a new term, over a machine that is restored from a checkpoint. The dispatcher does not lead before a migration.
 func (l *leader) elect() {
 	l.d.Lead(0)
 	l.mu.Lock()
@@ -79,7 +79,7 @@ func (l *leader) elect() {
 	l.m = m
 	l.topics.Load(m)
 	l.term++
-	if m.Format() >= entry.FormatTables {
+	if m.Format() >= entry.Format5 {
 		l.d.Lead(l.term)
 	}
 }

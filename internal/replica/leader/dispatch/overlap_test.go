@@ -123,7 +123,7 @@ func TestAQueueDrainsThoughItsFreshRowsFillALoweredLimit(t *testing.T) {
 		l.count(l.d.Cancel(l.ctx, mail, []record.Offset{2}))
 		lowered := limits
 		lowered.Jobs = 1
-		l.apply(entry.SetFormat(entry.FormatTables, lowered))
+		l.apply(entry.SetFormat(entry.NewestFormat, lowered))
 		for offset := range 2 {
 			l.send(dispatch.Ack{Receipts: l.receive(dispatch.ReceiveRequest{}, fmt.Sprint(offset, "/1"))})
 		}

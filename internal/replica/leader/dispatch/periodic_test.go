@@ -18,7 +18,7 @@ import (
 
 // withTicks runs a test from midnight on, with a queue "mail" that ticks every minute.
 func withTicks(t *testing.T, test func(t *testing.T, l *leader)) {
-	inFormat(t, entry.FormatExtended, func(t *testing.T, l *leader) {
+	withLeader(t, func(t *testing.T, l *leader) {
 		l.setCron("* * * * *")
 		test(t, l)
 	})
@@ -173,7 +173,7 @@ func TestAZoneThatTheLeaderLacksStopsNoOtherQueue(t *testing.T) {
 }
 
 func TestWithSkipOverlapATickWaitsForTheJobBeforeIt(t *testing.T) {
-	inFormat(t, entry.Format5, func(t *testing.T, l *leader) {
+	withLeader(t, func(t *testing.T, l *leader) {
 		l.set(record.SetsCron|record.SetsSkipOverlap|record.SetsLease, record.QueueConfig{Cron: "* * * * *", SkipOverlap: true, Lease: record.MaxLease})
 		pass := func(minutes int) {
 			for range minutes {
@@ -201,7 +201,7 @@ func TestWithSkipOverlapATickWaitsForTheJobBeforeIt(t *testing.T) {
 		pass(2)
 		l.receive(all, "4/1")
 		l.set(record.SetsSkipOverlap, record.QueueConfig{})
-		require.Zero(t, l.state(mail).TickEnd, "the programs of format 4 could not copy the queue")
+		require.Zero(t, l.state(mail).TickEnd)
 		pass(2)
 		l.receive(all, "5/1 6/1")
 	})

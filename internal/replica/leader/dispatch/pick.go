@@ -399,6 +399,15 @@ func (p *pick) decide(j *jobs.Job, rec stored) record.Mark {
 	return m
 }
 
+// formerLeasesEnd returns when the leases are over that leaders have granted before the migration of format 2.
+func (r *round) formerLeasesEnd() record.Millis {
+	if r.Consumer.Term >= r.t.number {
+		return 0
+	}
+	// If the queue's lease was shortened, workers may still have the longer one, until LeasedUntil.
+	return max(r.dueAt(r.t.began.Add(r.Consumer.Lease)), record.DueAt(time.Unix(0, r.Consumer.LeasedUntil)))
+}
+
 // isKeyBusy reports whether another job has the key of j, or is about to get it.
 func (p *pick) isKeyBusy(j *jobs.Job, key uint64) bool {
 	// A ready or delayed job has its key already, so the marks in flight for that key only line up behind it.

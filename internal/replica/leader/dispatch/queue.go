@@ -144,7 +144,7 @@ func isPick(m *record.Mark) bool {
 	return isLease(m) || m.Action == record.Block || m.Action == record.Delay || withdraws
 }
 
-func isLease(m *record.Mark) bool { return m.Action == record.Lease || m.Action == record.Adopt }
+func isLease(m *record.Mark) bool { return m.Action == record.Lease }
 
 func (r *round) add(m record.Mark) {
 	r.marks = append(r.marks, m)

@@ -22,7 +22,7 @@ func (l *leader) setRate(limit uint32, period time.Duration) {
 }
 
 func TestEveryLeaseCountsAgainstTheRate(t *testing.T) {
-	inFormat(t, entry.FormatExtended, func(t *testing.T, l *leader) {
+	withLeader(t, func(t *testing.T, l *leader) {
 		l.fill(20)
 		l.setRate(4, 0)
 		named := dispatch.ReceiveRequest{Worker: "w", Max: 9}
@@ -42,7 +42,7 @@ func TestEveryLeaseCountsAgainstTheRate(t *testing.T) {
 }
 
 func TestNoChangeFillsTheBucket(t *testing.T) {
-	inFormat(t, entry.FormatExtended, func(t *testing.T, l *leader) {
+	withLeader(t, func(t *testing.T, l *leader) {
 		l.fill(5)
 		l.setRate(100, 0)
 		advance(time.Minute)
@@ -64,7 +64,7 @@ func TestNoChangeFillsTheBucket(t *testing.T) {
 }
 
 func TestAReceiverSleepsAtASlowRate(t *testing.T) {
-	inFormat(t, entry.FormatExtended, func(t *testing.T, l *leader) {
+	withLeader(t, func(t *testing.T, l *leader) {
 		var readings atomic.Int64 // each pick reads the clock
 		l.d.Clock = clock.Unguarded(func() time.Time {
 			readings.Add(1)
@@ -105,7 +105,7 @@ func (s stalledRaft) Mark(marks ...record.Mark) (dispatch.Proposal, error) {
 }
 
 func TestASlowCommitEndsInNoBurst(t *testing.T) {
-	inFormat(t, entry.FormatExtended, func(t *testing.T, l *leader) {
+	withLeader(t, func(t *testing.T, l *leader) {
 		l.d = dispatch.New(stalledRaft{l, time.Now().Add(10 * time.Second)}, l.topics)
 		l.d.Lead(l.term)
 		l.fill(20)
@@ -127,7 +127,7 @@ func TestASlowCommitEndsInNoBurst(t *testing.T) {
 }
 
 func TestAnIdleQueueSavesUpItsBurst(t *testing.T) {
-	inFormat(t, entry.Format5, func(t *testing.T, l *leader) {
+	withLeader(t, func(t *testing.T, l *leader) {
 		setBurst := func(n uint32) { l.set(record.SetsRateBurst, record.QueueConfig{RateBurst: n}) }
 		l.fill(20)
 		l.setRate(2, 0)

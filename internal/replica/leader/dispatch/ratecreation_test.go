@@ -26,7 +26,7 @@ func (r crowdedRaft) Change(ctx context.Context, c entry.ConsumerChange) (machin
 }
 
 func TestAQueueThatIsCreatedAmidOthersHasItsFirstToken(t *testing.T) {
-	inFormat(t, entry.FormatExtended, func(_ *testing.T, l *leader) {
+	withLeader(t, func(_ *testing.T, l *leader) {
 		l.d = dispatch.New(crowdedRaft{l}, l.topics)
 		l.d.Lead(l.term)
 		l.fill(2)

@@ -31,7 +31,7 @@ func TestACursorHasAReaderUntilAMinuteAfterItsLastCall(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inFormat(t, entry.FormatExtended, func(t *testing.T, l *leader) {
+			withLeader(t, func(t *testing.T, l *leader) {
 				hasReader := func() bool { return l.d.HasReader(l.state(billing)) }
 				require.NoError(t, l.change(billing, dispatch.Change{Op: entry.Ensure}))
 				require.False(t, hasReader())

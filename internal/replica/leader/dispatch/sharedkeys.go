@@ -7,7 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/jobs"
 	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/wire/record"
@@ -57,7 +56,7 @@ func (l *keyLocks) of(bare record.Consumer) *sync.Mutex {
 
 // sharesKeys reports whether a job must wait for the jobs of its key in other partitions.
 func (r *round) sharesKeys() bool {
-	return r.Consumer.ByKey && r.Format >= entry.Format5 && r.t.topics.Partitions(record.BaseTopic(r.Topic.Name)) > 1
+	return r.Consumer.ByKey && r.t.topics.Partitions(record.BaseTopic(r.Topic.Name)) > 1
 }
 
 // proposeWithKeys is receiver.propose for a queue that shares its keys.

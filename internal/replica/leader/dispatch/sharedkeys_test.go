@@ -14,10 +14,10 @@ import (
 
 // withSharedKeys runs a test with the by_key queue mail in all partitions.
 func withSharedKeys(t *testing.T, partitions uint32, test func(*testing.T, wholeLeader)) {
-	inFormat(t, entry.Format5, func(t *testing.T, plain *leader) {
+	withLeader(t, func(t *testing.T, plain *leader) {
 		l := wholeLeader{plain}
 		share := entry.Counts{Topics: 9999, Cursors: 9999, Queues: 9999}
-		l.apply(entry.SetFormat(entry.Format5, entry.Limits{Max: 9999, PerMinute: 9999, Cursors: 9999, Queues: 9999, Share: share, Jobs: limits.Jobs}))
+		l.apply(entry.SetFormat(entry.NewestFormat, entry.Limits{Max: 9999, PerMinute: 9999, Cursors: 9999, Queues: 9999, Share: share, Jobs: limits.Jobs}))
 		require.Equal(t, machine.Accepted, l.growTo(partitions))
 		l.setAll(record.SetsByKey|record.SetsMaxAttempts, record.QueueConfig{ByKey: true, MaxAttempts: 100})
 		test(t, l)

@@ -39,7 +39,7 @@ func fromFormat2(t *testing.T, test func(t *testing.T, old oldLeader, l *leader)
 // upgrade elects a leader, which loads a checkpoint of format 2 and commits the switch.
 func (o oldLeader) upgrade() {
 	o.l.elect()
-	o.l.apply(entry.SetFormat(entry.FormatTables, limits))
+	o.l.apply(entry.SwitchFormat(entry.Format5, limits, time.Now().UnixNano()))
 	o.after()
 }
 
@@ -102,26 +102,21 @@ func TestTheSwitchKeepsFinishedJobsAttemptsAndDelays(t *testing.T) {
 	})
 }
 
-func TestAReceiptOfFormat2ServesEveryAction(t *testing.T) {
+func TestAReceiptOfFormat2FinishesItsJobButHoldsNoLease(t *testing.T) {
 	fromFormat2(t, func(t *testing.T, old oldLeader, l *leader) {
-		l.fill(6)
-		actions := []dispatch.Action{dispatch.Done, dispatch.Retry, dispatch.GiveUp, dispatch.Extend, dispatch.Release}
-		var receipts []string
-		for offset := range record.Offset(len(actions)) {
-			receipts = append(receipts, old.deliver(offset, 1))
-		}
-		input := old.mark(record.Done, 5, 1)
+		l.fill(3)
+		done, running := old.deliver(0, 1), old.deliver(1, 1)
+		input := old.mark(record.Done, 2, 1)
 		old.upgrade()
 
-		for i, action := range actions {
-			l.ack(action, receipts[i], machine.Accepted)
+		l.ack(dispatch.Done, done, machine.Accepted)
+		for _, action := range []dispatch.Action{dispatch.Retry, dispatch.GiveUp, dispatch.Extend, dispatch.Release} {
+			l.ack(action, running, machine.Stale)
 		}
 		require.NoError(t, l.d.ResolveOutput(input))
 		require.Equal(t, machine.Accepted, l.appendPart(record.Part{Topic: "out", Count: 1, Records: []byte{0}, Done: input}))
 		l.elect()
-		l.list("1:ready 2:dead 3:leased 4:ready")
-		l.receive(all, "1/2 4/1")
-		require.Len(t, l.deadLetters(), 1)
+		l.receive(all, "1/1")
 	})
 }
 
@@ -144,7 +139,7 @@ func TestOnlyDoneCountsWithAnOutdatedReceiptOfFormat2(t *testing.T) {
 	})
 }
 
-func TestTheSwitchKeepsLeasesDelaysAndKeys(t *testing.T) {
+func TestTheSwitchKeepsDelaysAndKeys(t *testing.T) {
 	fromFormat2(t, func(_ *testing.T, old oldLeader, l *leader) {
 		old.set(record.SetsByKey, record.QueueConfig{ByKey: true})
 		l.write(keyed("a"), keyed("b"), keyed("a"), keyed("b"), keyed("c"))
@@ -154,14 +149,10 @@ func TestTheSwitchKeepsLeasesDelaysAndKeys(t *testing.T) {
 
 		l.receive(all, "")
 		l.ack(dispatch.Done, c, machine.Accepted)
-		for range 2 {
-			advance(20 * time.Second)
-			l.receive(all, "")
-			l.ack(dispatch.Extend, a, machine.Accepted)
-		}
-		l.ack(dispatch.Done, l.receiveAfter(20*time.Second, "1/2"), machine.Accepted)
 		l.ack(dispatch.Done, a, machine.Accepted)
-		l.receive(all, "2/1 3/1")
+		l.ack(dispatch.Done, l.receiveAfter(0, "2/1"), machine.Accepted)
+		l.ack(dispatch.Done, l.receiveAfter(time.Minute, "1/2"), machine.Accepted)
+		l.receive(all, "3/1")
 	})
 }
 
@@ -190,7 +181,7 @@ func TestAReceiptOfFormat2OutlivesALoweredMaxInFlight(t *testing.T) {
 			_, _, err := l.d.Ack(l.ctx, mail, dispatch.Ack{Action: action, Receipts: []string{forged}})
 			l.requireRefused(machine.NotDelivered, err)
 		}
-		l.ack(dispatch.Extend, last, machine.Accepted)
+		l.ack(dispatch.Done, last, machine.Accepted)
 	})
 }
 

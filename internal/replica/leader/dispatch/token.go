@@ -73,7 +73,7 @@ func (d *Dispatcher) resolveIn(view *catalog.ConsumerView, m *record.Mark) error
 	}
 	hasCheck := c != nil && c.Epoch != m.Epoch && record.IsSameConsumer(c.Epoch, m.Epoch)
 	if !hasCheck || offset >= view.Topic.Next {
-		// Tokens from format 2 and from released proxies have no check. The state machine judges the epoch as it is.
+		// A token need not have a check. The state machine judges the epoch as it is.
 		return nil
 	}
 	topic := view.Topic.NoWait()

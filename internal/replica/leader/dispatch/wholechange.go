@@ -16,7 +16,6 @@ import (
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
-// An older leader would ignore a time, and rewind or purge everything. It has no partitions, so no program sends it one.
 var errTimeNeedsPartitions = &record.InvalidError{
 	Field: "time", Why: "only the bare name of a topic with several partitions takes it; give an offset, which GetOffsets finds for a time",
 }
@@ -61,8 +60,8 @@ func (d *Dispatcher) ChangeAll(ctx context.Context, caller Caller, name record.C
 	if err != nil {
 		return nil, err
 	}
-	c.isWhole = d.topics.Format() >= entry.FormatExtended
-	if count := d.topics.Partitions(name.Topic); count == 1 || !c.isWhole {
+	c.isWhole = true
+	if d.topics.Partitions(name.Topic) == 1 {
 		only, err := t.changeOne(ctx, caller, name, c)
 		if err != nil || only == nil {
 			return nil, err

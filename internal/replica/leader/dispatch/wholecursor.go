@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/wire/record"
@@ -109,10 +108,10 @@ func (c *cursorCall) await(ctx context.Context, deadline time.Time) error {
 		if err != nil {
 			return err
 		}
-		if own.Format >= entry.Format5 && own.Topic.HasPartitionedKeys() {
+		if own.Topic.HasPartitionedKeys() {
 			err = c.visitInWindows(ctx, news.Changed)
 		} else {
-			err = c.visitWithoutWindows(ctx, news.Changed)
+			err = c.visitInTurn(ctx, news.Changed, nil)
 		}
 		if err != nil || c.result.Found || !time.Now().Before(deadline) {
 			return err

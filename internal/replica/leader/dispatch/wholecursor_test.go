@@ -24,7 +24,7 @@ type allReader struct {
 }
 
 func withAllReader(t *testing.T, test func(t *testing.T, r *allReader)) {
-	inFormat(t, entry.FormatExtended, func(t *testing.T, l *leader) { test(t, &allReader{leader: l}) })
+	withLeader(t, func(t *testing.T, l *leader) { test(t, &allReader{leader: l}) })
 }
 
 func (r *allReader) growTo(count uint32) {

@@ -23,7 +23,7 @@ import (
 type wholeLeader struct{ *leader }
 
 func withWholeQueue(t *testing.T, partitions uint32, test func(*testing.T, wholeLeader)) {
-	inFormat(t, entry.FormatExtended, func(t *testing.T, plain *leader) {
+	withLeader(t, func(t *testing.T, plain *leader) {
 		l := wholeLeader{plain}
 		l.allow(9999, 9999)
 		require.Equal(t, machine.Accepted, l.growTo(partitions))
@@ -34,7 +34,7 @@ func withWholeQueue(t *testing.T, partitions uint32, test func(*testing.T, whole
 // allow sets how many topics the cluster may have, and how many queues alice.
 func (l wholeLeader) allow(topics, queues uint32) {
 	share := entry.Counts{Topics: 9999, Cursors: 9999, Queues: queues}
-	l.apply(entry.SetFormat(entry.FormatExtended, entry.Limits{Max: topics, PerMinute: 9, Cursors: 9999, Queues: 9999, Share: share, Jobs: limits.Jobs}))
+	l.apply(entry.SetFormat(entry.NewestFormat, entry.Limits{Max: topics, PerMinute: 9, Cursors: 9999, Queues: 9999, Share: share, Jobs: limits.Jobs}))
 }
 
 func (l wholeLeader) growTo(partitions uint32) machine.Verdict {

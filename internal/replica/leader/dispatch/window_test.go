@@ -47,7 +47,7 @@ func withWindowTopic(t *testing.T, partitions int, test func(t *testing.T, w *wi
 		defer packs.CloseBucket()
 		r.topics.Packs = packs
 		const many = 2000
-		r.apply(entry.SetFormat(entry.Format5, entry.Limits{Max: many, PerMinute: many, Cursors: many, Share: entry.Counts{Topics: many, Cursors: many}}))
+		r.apply(entry.SetFormat(entry.NewestFormat, entry.Limits{Max: many, PerMinute: many, Cursors: many, Share: entry.Counts{Topics: many, Cursors: many}}))
 		r.apply(entry.ChangeTopic(entry.TopicChange{Op: entry.Update, Name: "orders", Config: record.TopicConfig{Keys: record.KeysNewest}, Fields: record.SetsKeys}))
 		w.grow(partitions)
 		test(t, w)

@@ -122,7 +122,7 @@ func (p *cursorPlan) mayReviveKeys() bool {
 func (c *cursorCall) boundBatch(ctx context.Context, plan *cursorPlan) error {
 	partition := partitionOf(c.result.Done.Topic)
 	c.result.BatchEnd = plan.of(partition)
-	// Released programs know no batch_end. With batch tokens, they would read all partitions to their ends with streams.
+	// A client may ignore batch_end. With batch tokens, it would read all partitions to their ends with streams.
 	c.result.BatchTokens = plan.isOpen && !plan.mayReviveKeys()
 	if c.result.Done.Offset > c.t.topics.KeysOf(plan.partitions[partition].ID).Partition.RevivedBefore {
 		return nil

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/internal/base/wait"
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/manifest"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/replica/store/pack"
@@ -100,14 +99,9 @@ func (p *Packer) newTask(ctx context.Context, v *catalog.View, isUrgent bool) *p
 		}
 		return ctx.Err()
 	}}
-	useFormat(t, p.Catalog.Format())
+	t.WithTimestamps = true
+	t.SplitsChunks = true
 	return t
-}
-
-// useFormat lets a task write only what every node that serves a format can read.
-func useFormat(t *pack.Task, format int) {
-	t.WithTimestamps = format >= entry.FormatExtended
-	t.SplitsChunks = format >= entry.Format5
 }
 
 // gather asks all members to confirm a task, and returns those that did: this node and a majority of the voters.

@@ -223,7 +223,7 @@ func (l *leader) passTask(v *catalog.View, disk Disk, space func() Space) *task 
 }
 
 // passTopics yields the topics that are still in the pass, with their current state. A topic leaves the pass for good
-// if its plan no longer holds: its mode of keys or the format has changed, its null values have become tombstones, its
+// if its plan no longer holds: its mode of keys or its cover of pins has changed, its null values have become tombstones, its
 // lag has risen, a topic block disputes it, or a mirror has raised its clean offset beyond the plan.
 func (l *leader) passTopics(yield func(passTopic, *catalog.Topic) bool) {
 	p := &l.keys.pass

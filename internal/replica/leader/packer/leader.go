@@ -29,7 +29,6 @@ type task struct {
 	kind     string
 	to       record.Position // of a flush
 	frozen   *machine.Frozen // of a flush for a restore point
-	format   int             // with frozen: no newer than that state's
 	runs     manifest.Runs   // of a merge or rewrite
 	reuse    func(manifest.File) bool
 	isUrgent bool
@@ -308,7 +307,6 @@ func (l *leader) build(work *pack.Task, v *catalog.View, t *task) (manifest.Swap
 		// The current rules could drop records that the restore point's state still retains (B2).
 		work.Rules = t.frozen.Rules
 		work.Planned = t.frozen.Index
-		useFormat(work, t.format)
 		return l.packs.Flush(work, l.Catalog.Records.UnpackedAsStored(max(v.Packed, t.frozen.LogFloor), t.to, work.Rules), v.Packed, t.to, pack.FlushBytes)
 	case t.kind == kindFlush:
 		return l.packs.Flush(work, l.Catalog.Records.UnpackedAsStored(v.LogFloor(), t.to, work.Rules), v.Packed, t.to, pack.FlushBytes)

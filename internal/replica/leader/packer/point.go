@@ -97,10 +97,8 @@ func (l *leader) preparePoint(ctx context.Context, v *catalog.View, voters []str
 	}
 	// The time is read first, since the point promises all that was acknowledged before it.
 	r.time = l.Clock()
-	// So is the format. A point from before a switch must have no pack that needs the newer format.
-	format := l.Catalog.Format()
 	r.frozen = l.Node.Freeze()
-	r.err = l.flushFrozen(ctx, r.frozen, format, voters)
+	r.err = l.flushFrozen(ctx, r.frozen, voters)
 	if r.err == nil {
 		// The frozen manifest precedes the flushes. A restore has no log, so it needs the runs that reach the state's end
 		// (B2).
@@ -118,9 +116,9 @@ func (l *leader) preparePoint(ctx context.Context, v *catalog.View, voters []str
 // flushFrozen packs the log up to the end of a frozen state. It keeps every record that this state retains, even one
 // that was deleted since, so that the restore point is whole (B2). No other task runs meanwhile. The caller must have
 // taken a hold before it froze the state.
-func (l *leader) flushFrozen(ctx context.Context, f *machine.Frozen, format int, voters []string) error {
+func (l *leader) flushFrozen(ctx context.Context, f *machine.Frozen, voters []string) error {
 	for v := l.Catalog.View(); max(v.Packed, f.LogFloor) < f.Next; v = l.Catalog.View() {
-		t := &task{kind: kindFlush, to: f.Next, frozen: f, format: format, isUrgent: true}
+		t := &task{kind: kindFlush, to: f.Next, frozen: f, isUrgent: true}
 		space := l.commonSpace(ctx, voters, l.Node.Disk().Space)
 		l.sizeFlush(ctx, v, t, space)
 		if t.cost > space.Free {

@@ -7,7 +7,6 @@ import (
 
 	"github.com/logd-io/logd/internal/base/syntax"
 	"github.com/logd-io/logd/internal/replica/consensus/election"
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/manifest"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/replica/store/pack"
@@ -160,7 +159,7 @@ func (l *leader) sizeFlush(ctx context.Context, v *catalog.View, t *task, space 
 // the topics with keys. A flush cuts their compressed batches into small chunks, which may not compress at all. For
 // example, 100 records with the same random 8 KiB take about 8 KiB in the log, and 800 KiB in a pack.
 func (l *leader) keyedGrowth(keyed []uint64, from, to record.Position) (bytes int64) {
-	if len(keyed) == 0 || l.Catalog.Format() < entry.Format5 {
+	if len(keyed) == 0 {
 		return 0
 	}
 	var batches []commitlog.Applied

@@ -23,7 +23,7 @@ func checkedEntries(ctx context.Context, c *catalog.Catalog, cuts []entry.Cut) (
 		case errors.Is(err, catalog.ErrNotFound):
 		case err != nil:
 			return nil, err
-		case t.HasPartitionedKeys() && c.Format() >= entry.Format5:
+		case t.HasPartitionedKeys():
 			cut.Floor = min(cut.Floor, t.Position)
 			base := record.BaseTopic(t.Name)
 			byTopic[base] = append(byTopic[base], cut)

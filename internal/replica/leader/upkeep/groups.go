@@ -33,7 +33,7 @@ func (x Groups) Run(ctx context.Context, n lead.Node) {
 	var lastTerm uint64
 	lead.Repeat(ctx, groupsInterval, func(ctx context.Context) {
 		term, isLeader := n.Term()
-		if !isLeader || n.Catalog().Format() < entry.FormatExtended {
+		if !isLeader {
 			return
 		}
 		if term != lastTerm {

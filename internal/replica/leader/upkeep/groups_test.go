@@ -44,7 +44,7 @@ func withGroupLeader(t *testing.T, test func(*groupLeader)) {
 		l := &groupLeader{t: t, m: machine.New(), topics: catalog.New(emptyLog{})}
 		l.guard = clock.New(clock.Config{ID: "n1", Wall: func() time.Time { return time.Now().Add(l.jump(0)) }})
 		l.guard.SetCluster([]string{"n1"}, true)
-		l.apply(entry.SetFormat(entry.FormatExtended, entry.Limits{Max: 9, Cursors: 9}))
+		l.apply(entry.SetFormat(entry.NewestFormat, entry.Limits{Max: 9, Cursors: 9}))
 		for _, name := range []string{"a", "b", "c"} {
 			l.apply(entry.ChangeTopic(entry.TopicChange{Op: entry.Create, Name: name}))
 		}

@@ -37,7 +37,7 @@ func (l Limits) Run(ctx context.Context, n lead.Node) {
 func (l Limits) Enforce(ctx context.Context, n lead.Node) {
 	// The entry names the current format. With a newer one, a reload would switch the cluster.
 	format := n.Catalog().Format()
-	limits := l.Wanted().InFormat(format)
+	limits := l.Wanted()
 	if n.Catalog().Limits() == limits {
 		return
 	}
