@@ -40,10 +40,6 @@ type Plan struct {
 	// also contain deleted records and entries such as leases. No cut frees those bytes; only a flush does.
 	Excess int64
 	Err    error // the first thing that was unreadable; the cuts are still safe
-	// HasOwnSizes says that some topic has a retain_size.
-	//
-	// Deprecated: Read Config.RetainSize of the catalog's topics.
-	HasOwnSizes bool
 
 	deadAges map[uint64]time.Duration // what DeadAge was for the topics that share the cluster's limits, by id
 	// unsettled names the topics that the next plan must visit again even if they do not change, since their own limits
@@ -106,7 +102,6 @@ func (p *Planner) decide(ctx context.Context, topics iter.Seq2[catalog.Topic, er
 		if err := cmp.Or(err, ctx.Err()); err != nil {
 			return Plan{Err: err}
 		}
-		x.HasOwnSizes = x.HasOwnSizes || t.Config.RetainSize > 0
 		if !t.HasRecords() {
 			continue
 		}
