@@ -55,7 +55,6 @@ func (a *Agent) openReplica() (err error) {
 		FirstFormat:      a.deps.FirstFormat,
 		IsPassive:        a.deps.IsPassive,
 		FormatOf:         a.peers.FormatOf,
-		OldestFormatOf:   a.peers.OldestFormatOf,
 		Witnesses:        a.roster.Witnesses,
 		HasReaders:       a.readers.HasAny,
 		Clock:            a.deps.Clock,

@@ -39,9 +39,6 @@ type Status struct {
 	Member    string   `json:"member,omitempty"` // the node's path in ZooKeeper, if it is registered there
 	Members   []Member `json:"members"`
 	ACL       ACL      `json:"acl"`
-
-	// Deprecated: Use Next.
-	Visible uint64 `json:"-"`
 }
 
 // Topics sums up the topics.
@@ -143,7 +140,6 @@ func (a *Agent) status() Status {
 	s.Clock = a.replica.ClockStatus()
 	s.Warnings = monitor.StorageWarnings(&st)
 	s.Lowest, s.Next = a.topics.DefaultOffsets()
-	s.Visible = s.Next
 	s.Ready = len(s.Reasons) == 0
 	if a.registrar != nil {
 		s.Member = a.registrar.Member()

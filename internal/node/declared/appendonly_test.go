@@ -12,17 +12,16 @@ import (
 
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/replica"
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/memfs"
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
-func withReplica(t *testing.T, format int, test func(*testing.T, *replica.Replica)) {
+func withReplica(t *testing.T, test func(*testing.T, *replica.Replica)) {
 	testutil.Bubble(t, func(t *testing.T) {
 		r, err := replica.Open(replica.Config{
-			ID: self, FS: memfs.New(), Dir: "data", SegmentBytes: 1 << 20, FirstFormat: format,
+			ID: self, FS: memfs.New(), Dir: "data", SegmentBytes: 1 << 20,
 			Dial: func(context.Context, string) (net.Conn, error) { return nil, errors.ErrUnsupported },
 		})
 		require.NoError(t, err)
@@ -40,18 +39,15 @@ func TestABlockThatCannotBeAppliedWhole(t *testing.T) {
 	type settings = record.TopicConfig
 	suspended := settings{AppendOnly: true, RetainAge: machine.SuspendedAppendOnlyAge}
 	for _, c := range []struct {
-		format       int
 		age          time.Duration
 		stored, want settings
 		why          string
 		isPaused     bool
 	}{
-		{entry.FormatTables, 0, settings{}, settings{}, "retention is paused", true},
-		{entry.FormatTables, time.Hour, settings{}, settings{RetainAge: time.Hour}, "needs format 4", false},
-		{replica.Format, time.Hour, settings{RetainSize: 9}, settings{RetainSize: 9, RetainAge: time.Hour}, "retention is paused", true},
-		{replica.Format, time.Hour, suspended, suspended, "a salvage has suspended", false},
+		{time.Hour, settings{RetainSize: 9}, settings{RetainSize: 9, RetainAge: time.Hour}, "retention is paused", true},
+		{time.Hour, suspended, suspended, "a salvage has suspended", false},
 	} {
-		withReplica(t, c.format, func(t *testing.T, r *replica.Replica) {
+		withReplica(t, func(t *testing.T, r *replica.Replica) {
 			require.NoError(t, r.CreateTopic(t.Context(), "audit", c.stored, 0))
 			block := config.Topic{Name: "audit", AppendOnly: true, RetainAge: c.age}
 			p := policyOf(self, block)

@@ -125,13 +125,9 @@ func (p *Policy) configure(ctx context.Context, d config.Topic, agreed record.To
 	if !awaitsOperator {
 		return err
 	}
-	// The other settings need not wait for append_only, or for a lag that the format lacks.
+	// The other settings need not wait for append_only.
 	rest := d
 	rest.AppendOnly = false
-	if errors.As(err, new(*replica.UpgradeError)) {
-		rest.CompactionLag = 0
-		agreed.CompactionLag = 0
-	}
 	if c := topicConfig(rest); c != topicConfig(d) && c.NonZero() != 0 {
 		err = cmp.Or(p.applySettings(ctx, rest, agreed), err)
 	}
@@ -208,7 +204,7 @@ func (p *Policy) applySettings(ctx context.Context, d config.Topic, agreed recor
 
 // isRefusedForGood reports whether a change has deleted nothing, and fails again until an operator acts.
 func isRefusedForGood(err error) bool {
-	return errors.As(err, new(*replica.UpgradeError)) || errors.As(err, new(*record.InvalidError))
+	return errors.As(err, new(*record.InvalidError))
 }
 
 // Unapplied returns why a topic block is not in force. It returns "" if all are, or if this node does not lead.

@@ -32,8 +32,8 @@ func (p *Policy) Zeros(name string) record.TopicFields {
 	return 0
 }
 
-// setCompression gives an existing topic the compression of its block. That is a change of its own, so that the refusal of an
-// older format delays no other setting.
+// setCompression gives an existing topic the compression of its block. That is a change of its own, since it needs no
+// majority.
 func (p *Policy) setCompression(ctx context.Context, d config.Topic) error {
 	compression, isSet := compressionOf(d)
 	t, err := p.Replica.Topics().Find(d.Name)

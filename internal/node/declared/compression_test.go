@@ -2,18 +2,16 @@ package declared_test
 
 import (
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/replica"
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
 func TestABlockSetsCompressionWithoutAMajority(t *testing.T) {
-	withReplica(t, replica.Format, func(t *testing.T, r *replica.Replica) {
+	withReplica(t, func(t *testing.T, r *replica.Replica) {
 		for _, step := range []struct {
 			text  string
 			want  record.Compression
@@ -29,23 +27,5 @@ func TestABlockSetsCompressionWithoutAMajority(t *testing.T) {
 			require.Equal(t, step.zeros, p.Zeros("events:1"))
 			require.Zero(t, p.Zeros("other"))
 		}
-	})
-}
-
-func TestCompressionInFormat4DelaysNoOtherSetting(t *testing.T) {
-	withReplica(t, entry.FormatExtended, func(t *testing.T, r *replica.Replica) {
-		block := config.Topic{Name: "audit", AppendOnly: true, CompactionLag: time.Hour, Compression: "zstd"}
-		rest := record.TopicConfig{AppendOnly: true, CompactionLag: time.Hour}
-		p := policyOf(self, block)
-		p.Replica = r
-		err := p.ApplyBlock(t.Context(), block, rest)
-		require.ErrorContains(t, err, `compression (topic "audit") needs format 5`)
-		require.NotContains(t, err.Error(), "paused")
-		got, _ := r.Topics().Find("audit")
-		require.Equal(t, rest, got.Config)
-		require.Empty(t, p.OutdatedTopics())
-
-		block.Compression = "none"
-		require.NoError(t, p.ApplyBlock(t.Context(), block, rest))
 	})
 }

@@ -8,7 +8,6 @@ import (
 
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/replica"
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
@@ -31,7 +30,7 @@ func TestBlocksWithPartitionsOrACompactionLag(t *testing.T) {
 		"a shorter lag":               {&longer, whole, whole, ""},
 		"a shorter lag on one node":   {&longer, longer, longer, ""},
 	} {
-		withReplica(t, replica.Format, func(t *testing.T, r *replica.Replica) {
+		withReplica(t, func(t *testing.T, r *replica.Replica) {
 			if c.stored != nil {
 				require.NoError(t, r.CreateTopic(t.Context(), "orders", *c.stored, 0))
 			}
@@ -52,25 +51,8 @@ func TestBlocksWithPartitionsOrACompactionLag(t *testing.T) {
 	}
 }
 
-func TestALagInFormat3DelaysNoOtherSetting(t *testing.T) {
-	withReplica(t, entry.FormatTables, func(t *testing.T, r *replica.Replica) {
-		for _, age := range []time.Duration{time.Hour, 2 * time.Hour} { // a creation, and an update
-			block := config.Topic{Name: "users", Keys: "newest", RetainAge: age, CompactionLag: time.Hour}
-			p := policyOf(self, block)
-			p.Replica = r
-			agreed, _ := p.Topic("users")
-			err := p.ApplyBlock(t.Context(), block, agreed)
-			require.ErrorContains(t, err, "needs format 4")
-			require.ErrorContains(t, err, "retention is paused")
-			got, _ := r.Topics().Find("users")
-			require.Equal(t, record.TopicConfig{Keys: record.KeysNewest, RetainAge: age}, got.Config)
-			require.Len(t, p.OutdatedTopics(), 1)
-		}
-	})
-}
-
 func TestHistoryWaitsForTheGrowthOfItsBlock(t *testing.T) {
-	withReplica(t, replica.Format, func(t *testing.T, r *replica.Replica) {
+	withReplica(t, func(t *testing.T, r *replica.Replica) {
 		require.NoError(t, r.CreateTopic(t.Context(), "orders", record.TopicConfig{Keys: record.KeysNewest}, 0))
 		block := config.Topic{Name: "orders", Keys: "history", Partitions: 2}
 		p := policyOf(self, block)

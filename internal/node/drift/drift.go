@@ -7,7 +7,6 @@ package drift
 
 import (
 	"context"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -19,7 +18,6 @@ import (
 	"github.com/logd-io/logd/internal/base/observe/events"
 	"github.com/logd-io/logd/internal/base/wait"
 	"github.com/logd-io/logd/internal/cluster/membership"
-	"github.com/logd-io/logd/internal/node/authz"
 	"github.com/logd-io/logd/internal/replica/state/identity"
 )
 
@@ -37,7 +35,6 @@ type Watch struct {
 	ID    string // this node's id
 	Rules interface {
 		Digest() string
-		ConsumerNames() authz.ConsumerNames
 	}
 	Gossip interface {
 		Members() []membership.Member
@@ -51,7 +48,6 @@ type Watch struct {
 type comparison struct {
 	own      string              // this node's digest
 	byDigest map[string][]string // includes this node
-	unknown  []string            // nodes of older releases, which announce no digest
 }
 
 // compare ignores nodes that are down. They serve no calls, and read their files again when they start.
@@ -61,8 +57,7 @@ func (w *Watch) compare() comparison {
 	for _, m := range w.Gossip.Members() {
 		switch {
 		case m.ID == w.ID, m.Role != membership.RoleStorage, m.State != membership.Alive:
-		case m.Policy == "":
-			c.unknown = append(c.unknown, identity.NameOf(m.ID))
+		case m.Policy == "": // it has just started
 		default:
 			c.byDigest[m.Policy] = append(c.byDigest[m.Policy], identity.NameOf(m.ID))
 		}
@@ -95,9 +90,6 @@ func (w *Watch) Warnings() (warnings []string) {
 	c := w.compare()
 	if c.hasDifference() {
 		warnings = append(warnings, "the nodes' acl policies differ: "+c.String())
-	}
-	if names := w.Rules.ConsumerNames(); names != authz.NamesOff && len(c.unknown) > 0 {
-		warnings = append(warnings, fmt.Sprintf("consumer_names = %q has no effect while one of these older nodes leads: %s", names, strings.Join(c.unknown, ", ")))
 	}
 	return warnings
 }

@@ -12,7 +12,6 @@ import (
 
 	"github.com/logd-io/logd/internal/base/observe/events"
 	"github.com/logd-io/logd/internal/cluster/membership"
-	"github.com/logd-io/logd/internal/node/authz"
 	"github.com/logd-io/logd/internal/testutil"
 )
 
@@ -20,7 +19,6 @@ import (
 type fakeNode struct {
 	mu     sync.Mutex
 	digest string
-	names  authz.ConsumerNames
 	others []membership.Member
 	tags   membership.Tags
 }
@@ -41,7 +39,6 @@ func (f *fakeNode) Members() (all []membership.Member) {
 	return all
 }
 
-func (f *fakeNode) ConsumerNames() authz.ConsumerNames  { return f.names }
 func (f *fakeNode) SetTags(edit func(*membership.Tags)) { f.withLock(func() { edit(&f.tags) }) }
 
 func node(name, digest string) membership.Member {
@@ -58,23 +55,18 @@ func TestWhichNodesDiffer(t *testing.T) {
 	down.State = membership.Failed
 	proxy := membership.Member{ID: "p", Role: membership.RoleProxy, State: membership.Alive}
 	for name, tc := range map[string]struct {
-		names     authz.ConsumerNames
 		others    []membership.Member
 		want      []string
 		isOutlier bool
 	}{
-		"alone":          {authz.NamesEnforce, []membership.Member{proxy}, nil, false},
-		"a node is down": {authz.NamesOff, []membership.Member{node("n2", "a"), down}, nil, false},
-		"older nodes":    {authz.NamesOff, []membership.Member{node("n2", ""), node("n3", "")}, nil, false},
-		"another":        {authz.NamesOff, []membership.Member{node("n2", "a"), node("n3", "none")}, []string{differ + "a on n1, n2; none on n3"}, false},
-		"this node":      {authz.NamesOff, []membership.Member{node("n2", "b"), node("n3", "b")}, []string{differ + "a on n1; b on n2, n3"}, true},
-		"a tie":          {authz.NamesOff, []membership.Member{node("n2", "b"), node("n3", "")}, []string{differ + "a on n1; b on n2"}, true},
-		"an older node ignores names": {
-			authz.NamesEnforce, []membership.Member{node("n2", "")},
-			[]string{`consumer_names = "enforce" has no effect while one of these older nodes leads: n2`}, false,
-		},
+		"alone":          {[]membership.Member{proxy}, nil, false},
+		"a node is down": {[]membership.Member{node("n2", "a"), down}, nil, false},
+		"new nodes":      {[]membership.Member{node("n2", ""), node("n3", "")}, nil, false},
+		"another":        {[]membership.Member{node("n2", "a"), node("n3", "none")}, []string{differ + "a on n1, n2; none on n3"}, false},
+		"this node":      {[]membership.Member{node("n2", "b"), node("n3", "b")}, []string{differ + "a on n1; b on n2, n3"}, true},
+		"a tie":          {[]membership.Member{node("n2", "b"), node("n3", "")}, []string{differ + "a on n1; b on n2"}, true},
 	} {
-		w := watchOf(&fakeNode{digest: "a", names: tc.names, others: tc.others}, new(testutil.Log))
+		w := watchOf(&fakeNode{digest: "a", others: tc.others}, new(testutil.Log))
 		require.Equal(t, tc.want, w.Warnings(), name)
 		require.Equal(t, tc.isOutlier, w.compare().isOutlier(), name)
 	}
@@ -82,7 +74,7 @@ func TestWhichNodesDiffer(t *testing.T) {
 
 func TestOnlyALastingDifferenceIsAWarning(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
-		f := &fakeNode{digest: "a", names: authz.NamesOff, others: []membership.Member{node("n2", "a")}}
+		f := &fakeNode{digest: "a", others: []membership.Member{node("n2", "a")}}
 		log := new(testutil.Log)
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan error)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"math"
 	"net"
 	"net/netip"
 	"path/filepath"
@@ -313,9 +312,6 @@ func (d *Detector) findConflict(ctx context.Context, addrs []string) (conflict e
 	for _, addr := range addrs {
 		go func() {
 			st := d.statsAt(ctx, addr)
-			if st != nil && st.GetHold() == nil { // an older version reports no hold, and counts as settled and oldest
-				st.Hold = &nodev1.Hold{Settled: true, Age: math.MaxUint32}
-			}
 			if st != nil && d.compareTo(st) == membership.Stronger {
 				results <- &membership.ConflictError{ID: d.ID, Addr: addr}
 				return

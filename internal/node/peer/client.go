@@ -180,12 +180,6 @@ func (c *Client) FormatOf(ctx context.Context, id string) (uint32, error) {
 	return st.GetFormat(), err
 }
 
-// OldestFormatOf asks a node for the oldest format that it serves.
-func (c *Client) OldestFormatOf(ctx context.Context, id string) (uint32, error) {
-	st, err := c.awaitStats(ctx, id)
-	return st.GetOldestFormat(), err
-}
-
 // awaitStats retries Stats until ctx ends.
 func (c *Client) awaitStats(ctx context.Context, id string) (*nodev1.StatsResponse, error) {
 	for {

@@ -11,7 +11,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/logd-io/logd/internal/replica"
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/wire/kafkaerr"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/internal/wire/record"
@@ -141,21 +140,15 @@ func TestAKafkaBatchGetsItsWriterInAnAppendOnlyTopic(t *testing.T) {
 	require.Equal(t, "alice", string(r.orderAt(2).Headers[0].Value))
 }
 
-// I29.
-func TestFormat3GetsNoKafkaBatchAndNoTombstoneWithHeaders(t *testing.T) {
-	r := startReplicaRig(t, onlyOrders, func(c *replica.Config) { c.FirstFormat = entry.FormatTables })
+func TestATombstoneKeepsItsHeaders(t *testing.T) {
+	r := startTopics(t, onlyOrders)
 	a := r.appendKafka(t, record.TopicConfig{Keys: record.KeysHistory})
-	require.Equal(t, []any{kerr.PolicyViolation}, a.send(a.part("orders:0", 0, nil)))
-
-	a.stream = call(r.proxy().AppendKeys(r.ctx)).ok(t)
+	a.stream = call(r.proxy().Append(r.ctx)).ok(t)
 	deletion := a.part("orders", 0, &logv1.Record{Key: []byte("k"), Headers: []*logv1.Header{{Key: "op"}}})
 	deletion.Kafka = nil
 	deletion.Delete = true
 	require.Equal(t, []any{0}, a.send(deletion))
-	require.Empty(t, r.orderAt(0).Headers)
-	require.NoError(t, r.real.Upgrade(r.ctx))
-	require.Equal(t, []any{1}, a.send(deletion))
-	require.Len(t, r.orderAt(1).Headers, 1)
+	require.Len(t, r.orderAt(0).Headers, 1)
 }
 
 func TestANativeWriteNeedsAPartitionThatExists(t *testing.T) {

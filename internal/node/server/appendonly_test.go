@@ -9,8 +9,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/node/server"
-	"github.com/logd-io/logd/internal/replica"
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -129,15 +127,4 @@ func TestOnlyACallOfItsOwnClearsAppendOnly(t *testing.T) {
 	require.False(t, cleared.AppendOnly)
 	require.Zero(t, cleared.AppendOnlyFrom)
 	require.NotEmpty(t, r.log.With("audit", "principal=root", "topic=orders append_only=false"))
-}
-
-func TestFormat3TakesWhatNeedsNoAppendOnly(t *testing.T) {
-	t.Parallel()
-	r := keyRigOf(startReplicaRig(t, onlyOrders, func(c *replica.Config) { c.FirstFormat = entry.FormatTables }))
-	r.create().ok(t)
-	require.ErrorContains(t, r.setAppendOnly("orders", true).err, "logd operator upgrade")
-	r.setAppendOnly("orders", false).ok(t)
-	both := &logv1.SetTopicRequest{Topic: "orders", AppendOnly: new(false), RetainSeconds: new(uint64(3600))}
-	require.EqualValues(t, 3600, call(r.root.SetTopic(r.ctx, both)).ok(t).RetainSeconds)
-	call(r.root.Erase(r.ctx, &logv1.EraseRequest{Topic: "orders", DeleteKey: []byte("k")})).ok(t)
 }

@@ -11,11 +11,13 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/logd-io/logd/internal/replica"
 	"github.com/logd-io/logd/internal/replica/export"
 	"github.com/logd-io/logd/internal/replica/state/manifest"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
+	"github.com/logd-io/logd/internal/wire/pages"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -32,12 +34,25 @@ func (r *topicRig) backupClient() nodev1.NodeClient {
 }
 
 func (r *topicRig) planBackup(topic string) callResult[*nodev1.BackupPlan] {
-	return call(r.backupClient().PlanBackup(r.ctx, &nodev1.PlanBackupRequest{Topic: topic}))
+	return r.planWith(r.backupClient(), &nodev1.PlanBackupRequest{Topic: topic, ExportVersion: export.MaxVersion})
+}
+
+func (r *topicRig) planWith(node nodev1.NodeClient, req *nodev1.PlanBackupRequest) callResult[*nodev1.BackupPlan] {
+	stream := call(node.PlanBackupPages(r.ctx, req)).ok(r.t)
+	return call(pages.Join(stream.Recv, func(whole, page *nodev1.BackupPlan) { proto.Merge(whole, page) }))
+}
+
+func (r *topicRig) openBackup(node nodev1.NodeClient, plan *nodev1.BackupPlan) nodev1.Node_FetchBackupPagesClient {
+	stream := call(node.FetchBackupPages(r.ctx)).ok(r.t)
+	_ = stream.Send(&nodev1.FetchBackupRequest{Plan: plan}) // Recv has the error
+	require.NoError(r.t, stream.CloseSend())
+	return stream
 }
 
 // fetchBackup returns the batches of a plan, each as its topic, first offset and count.
 func (r *topicRig) fetchBackup(plan *nodev1.BackupPlan) (all callResult[[]string]) {
-	s, err := r.backupClient().FetchBackup(r.ctx, &nodev1.FetchBackupRequest{Plan: plan})
+	s := r.openBackup(r.backupClient(), plan)
+	var err error
 	for err == nil {
 		var resp *nodev1.FetchBackupResponse
 		resp, err = s.Recv()
@@ -92,7 +107,7 @@ func TestBackupNeedsTheRightOnEveryTopic(t *testing.T) {
 	plan := r.planBackup("").ok(t)
 	// A fixed window holds the node back while the test does not read.
 	slow := nodev1.NewNodeClient(r.dial(tlsconf.RoleAdmin, "keeper", grpc.WithStaticStreamWindowSize(64<<10)))
-	open := call(slow.FetchBackup(r.ctx, &nodev1.FetchBackupRequest{Plan: plan})).ok(t)
+	open := r.openBackup(slow, plan)
 	call(open.Recv()).ok(t)
 	r.reload(basePolicy + backupWriter + "p, keeper, orders, consume\np, keeper, default, consume\n")
 	var err error
@@ -109,20 +124,6 @@ func TestBackupNeedsTheRightOnEveryTopic(t *testing.T) {
 	require.Equal(t, []string{"orders 0+1"}, r.fetchBackup(one).ok(t))
 	one.Topics[0].Id = plan.Topics[2].Id
 	require.ErrorAs(t, r.fetchBackup(one).refusal(t), new(apierr.TopicNotFound), "the id of another topic")
-}
-
-func TestBackupByAnOldVersionIsRefusedWhileNamedTopicsExist(t *testing.T) {
-	r := startTopics(t, backupPolicy)
-	old := func() error {
-		_, err := call(r.backupClient().FetchStream(r.ctx, &nodev1.FetchRequest{ForBackup: true})).ok(t).Recv()
-		return err
-	}
-	r.fill("default", "a")
-	require.NoError(t, old())
-	r.fill("orders", "b")
-	require.ErrorContains(t, old(), "has named topics")
-	require.NoError(t, r.real.DeleteTopic(r.ctx, "orders", 0))
-	require.NoError(t, old())
 }
 
 // A backup captures topics and cursors at the same moment. If it held an output whose input it lists as unfinished, a
@@ -157,7 +158,7 @@ func TestABackupHasAsManyOutputsAsFinishedInputs(t *testing.T) {
 	defer func() { require.NoError(t, worker.Wait()) }()
 	keeper := r.backupClient()
 	for outputs := uint64(0); outputs < inputs && working.Err() == nil; {
-		plan := call(keeper.PlanBackup(r.ctx, &nodev1.PlanBackupRequest{})).ok(t)
+		plan := r.planWith(keeper, &nodev1.PlanBackupRequest{ExportVersion: export.MaxVersion}).ok(t)
 		if len(plan.Topics) == 3 {
 			outputs = plan.Topics[1].Next
 		}
@@ -208,15 +209,10 @@ func TestAnErasureEndsNoBackup(t *testing.T) {
 	require.Less(t, r.real.Packer().Status().Purged, purge)
 	require.Equal(t, []string{"a 0+1", "b 0+1", "trimmed 0+1"}, r.fetchBackup(changed).ok(t))
 	require.Eventually(t, func() bool { return r.real.Packer().Status().Purged >= purge }, testTimeout, time.Millisecond)
-
-	require.NoError(t, r.real.CreateTopic(r.ctx, "sized", record.TopicConfig{RetainSize: 1 << 30}, 0))
-	require.ErrorContains(t, r.planBackup("").err, `cannot save topic "sized"`, "a released program would drop the setting")
-	r.planBackup("a").ok(t)
 }
 
 func TestALostLogGivesNoEmptyBackup(t *testing.T) {
 	r := startTopics(t, backupPolicy)
 	r.node.updateView(func(v *replica.View) { v.EmptyLog = "run logd restore" })
-	_, err := r.backupClient().PlanBackup(r.ctx, &nodev1.PlanBackupRequest{})
-	require.ErrorContains(t, err, "run logd restore")
+	require.ErrorContains(t, r.planBackup("").err, "run logd restore")
 }

@@ -7,8 +7,6 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/logd-io/logd/internal/replica/export"
-	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -26,8 +24,7 @@ func TestABackupLacksNoRecordWhoseReplacementItLacks(t *testing.T) {
 		require.Eventually(t, func() bool { k, _ := r.real.Topics().Find("k"); return k.Keys.Clean == k.Next }, testTimeout, time.Millisecond)
 	}
 	putAndCompact("x", "y", "x")
-	require.ErrorContains(t, r.planBackup("").err, "which has keys", "a released program")
-	held := call(r.backupClient().PlanBackup(r.ctx, &nodev1.PlanBackupRequest{Topic: "k", ExportVersion: export.MaxVersion})).ok(t)
+	held := r.planBackup("k").ok(t)
 	unheld, want := proto.CloneOf(held), []string{"k 0+1", "k 1+1", "k 2+1"}
 	unheld.Hold = 0
 	require.Equal(t, want, r.fetchBackup(unheld).ok(t))

@@ -7,19 +7,15 @@ import (
 
 	"github.com/logd-io/logd/internal/node/server"
 	"github.com/logd-io/logd/internal/replica"
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
-	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
-func TestFormat4RefusesCompressionButStoresKafkasSetting(t *testing.T) {
-	r := startKafkaReads(t, func(c *replica.Config) { c.FirstFormat = entry.FormatExtended })
-	conn := r.dial(tlsconf.RoleAdmin, "root")
-	topics := logv1.NewTopicsClient(conn)
+func TestCompressionFollowsKafkasSetting(t *testing.T) {
+	r := startKafkaReads(t, func(*replica.Config) {})
 	set := func(c logv1.Compression) error {
-		_, err := topics.SetTopic(r.ctx, &logv1.SetTopicRequest{Topic: "orders", Compression: &c})
+		_, err := r.root.SetTopic(r.ctx, &logv1.SetTopicRequest{Topic: "orders", Compression: &c})
 		return err
 	}
 	requireStored := func(want record.Compression, settings record.KafkaSettings) {
@@ -30,16 +26,9 @@ func TestFormat4RefusesCompressionButStoresKafkasSetting(t *testing.T) {
 		require.Equal(t, settings, first.KafkaSettings)
 	}
 
-	_, err := topics.CreateTopic(r.ctx, &logv1.CreateTopicRequest{Topic: "orders", Compression: logv1.Compression_COMPRESSION_ZSTD})
-	require.ErrorContains(t, err, `compression (topic "orders") needs format 5`)
 	create := &nodev1.ChangeTopicsRequest_Create{Partitions: 2, Settings: []*nodev1.KafkaSettingEdit{{Name: "compression.type", Value: "zstd"}}}
 	req := &nodev1.ChangeTopicsRequest{Topic: "orders", Change: &nodev1.ChangeTopicsRequest_Create_{Create: create}}
 	require.Nil(t, call(r.kafka.ChangeTopics(r.forAlice, req)).ok(t).GetTopic().GetError())
-	require.ErrorContains(t, set(logv1.Compression_COMPRESSION_ZSTD), "run logd operator upgrade")
-	require.NoError(t, set(logv1.Compression_COMPRESSION_UNSPECIFIED), "there is nothing to switch off")
-	requireStored(record.NoCompression, "compression.type=zstd\n")
-
-	call(nodev1.NewNodeClient(conn).Upgrade(r.ctx, &nodev1.UpgradeRequest{})).ok(t)
 	requireStored(record.Zstd, "compression.type=zstd\n")
 	require.ErrorContains(t, set(257), "knows no compression 257")
 	require.NoError(t, set(logv1.Compression_COMPRESSION_UNSPECIFIED))

@@ -215,7 +215,7 @@ func TestKafkaSearchesAgreeWithAScan(t *testing.T) {
 	t.Parallel()
 	for name, keys := range map[string]*logv1.KeyMode{"plain": nil, "compacted": new(client.KeysNewest)} {
 		t.Run(name, func(t *testing.T) {
-			r := startKafkaReads(t, func(c *replica.Config) { c.FirstFormat = 3 })
+			r := startKafkaReads(t, func(*replica.Config) {})
 			call(r.orders.CreateWith(r.ctx, client.TopicSettings{Keys: keys})).ok(t)
 			random := rand.New(rand.NewPCG(1, 2))
 			write := func(from time.Time) {
@@ -234,8 +234,6 @@ func TestKafkaSearchesAgreeWithAScan(t *testing.T) {
 			}
 			write(time.Now().Add(time.Hour)) // later than their append times
 			r.packAll()
-			require.Zero(t, skippable(0), "format 3 has no timestamps in its indexes")
-			require.NoError(t, r.real.Upgrade(r.ctx))
 			write(time.Unix(1000, 0))
 			write(time.Unix(1000, 0))
 			r.requireSearchesAgree(random)

@@ -14,14 +14,14 @@ import (
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
-// KF13: older proxies ask for a node's own state.
+// KF13.
 func TestAnUnconfirmedNodeDescribesNoTopicToKafka(t *testing.T) {
 	r := startKafkaReads(t, func(*replica.Config) {})
 	r.fill("orders", "a")
-	req := &nodev1.DescribeTopicsRequest{Local: true, Topics: []*nodev1.DescribeTopicsRequest_Topic{{Name: "orders"}}}
+	req := &nodev1.DescribeTopicsRequest{Topics: []*nodev1.DescribeTopicsRequest_Topic{{Name: "orders"}}}
 	require.EqualValues(t, 1, call(r.kafka.DescribeTopics(r.forAlice, req)).ok(t).Topics[0].Partitions)
 	r.confirmWith(func(context.Context) (record.Position, error) { return 0, context.DeadlineExceeded })
-	require.Equal(t, apierr.ReasonBehind, apierr.ReasonOf(call(r.kafka.DescribeTopics(r.forAlice, req)).err))
+	require.Equal(t, apierr.ReasonNotLeader, apierr.ReasonOf(call(r.kafka.DescribeTopics(r.forAlice, req)).err))
 }
 
 // KF13: the restart loads a checkpoint that has the same records, but lacks the topic.
@@ -29,7 +29,7 @@ func TestATopicIsNotMissingWhileRaftRestarts(t *testing.T) {
 	r := startKafkaReads(t, func(*replica.Config) {})
 	require.NoError(t, r.real.CreateTopic(r.ctx, "orders", record.TopicConfig{Partitions: 2}, 0))
 	checkpoint := machine.New()
-	call(checkpoint.Apply(1, 1, false, entry.SetFormat(entry.FormatExtended, entry.Limits{Max: 9}), new(machine.Result))).ok(t)
+	call(checkpoint.Apply(1, 1, false, entry.SetFormat(replica.Format, entry.Limits{Max: 9}), new(machine.Result))).ok(t)
 	r.confirmWith(func(context.Context) (record.Position, error) {
 		r.real.Topics().Load(checkpoint)
 		return 0, nil

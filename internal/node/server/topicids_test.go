@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
+	"github.com/logd-io/logd/internal/wire/protocol"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/tlsconf"
@@ -30,7 +31,7 @@ func requestsWithID(t *testing.T, name string, id, end uint64) map[string][]prot
 	keyRange := &logv1.ReadKeyRangeRequest{Topic: name, TopicId: id, Key: key}
 	fetch := &nodev1.FetchRequest{Topic: name, TopicId: id}
 	backup := &nodev1.FetchBackupRequest{Plan: &nodev1.BackupPlan{ClusterId: cluster, End: end, Topics: []*nodev1.BackupTopic{{Name: name, Id: id, Next: 1}}}}
-	read := &nodev1.ReadRequest{ClusterId: cluster, Patterns: []string{name}, Offsets: map[uint64]uint64{id: 0}, NextTopicId: 1000, WithJobs: true}
+	read := &nodev1.ReadRequest{ClusterId: cluster, Patterns: []string{name}, Offsets: map[uint64]uint64{id: 0}, NextTopicId: 1000, Format: protocol.Current}
 	return map[string][]proto.Message{
 		"/log.v1.Topics/Consume":       {consume},
 		"/log.v1.Topics/ConsumeStream": {consume},

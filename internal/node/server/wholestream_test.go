@@ -6,8 +6,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/node/server"
-	"github.com/logd-io/logd/internal/replica"
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -24,16 +22,6 @@ func TestAStreamOfAllPartitionsEndsWithItsPermission(t *testing.T) {
 	requireDenied(t, call(stream.Recv()).err)
 	stream = call(r.alice.ConsumeStream(r.ctx, &logv1.TopicConsumeRequest{Topic: "orders", AllPartitions: &logv1.TopicRange{}})).ok(t)
 	requireDenied(t, call(stream.Recv()).err)
-}
-
-func TestStreamsNeedAPartitionBeforeFormat5(t *testing.T) {
-	t.Parallel()
-	r := startReplicaRig(t, "", func(c *replica.Config) { c.FirstFormat = entry.FormatExtended })
-	require.NoError(t, r.real.CreateTopic(r.ctx, "orders", record.TopicConfig{Partitions: 2}, 0))
-	for _, all := range []*logv1.TopicRange{nil, {}} {
-		stream := call(r.root.ConsumeStream(r.ctx, &logv1.TopicConsumeRequest{Topic: "orders", AllPartitions: all})).ok(t)
-		require.Equal(t, apierr.Partitioned{Topic: "orders", Partitions: 2}, call(stream.Recv()).refusal(t))
-	}
 }
 
 func TestIdleStreamsPayForTheirPartitions(t *testing.T) {

@@ -1,8 +1,18 @@
 package protocol
 
-import nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
+import (
+	"cmp"
 
-// CheckView is Check for the node that has sent a view.
+	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
+)
+
+// CheckView is Check for the node that has sent a view. It may pass a view that cannot tell, so call it for each one.
+//
+// v0.5.0 sends no number, and its cluster's format stands in for it. A node that is not ready may still be replaying entries
+// from before the switch to that format.
 func CheckView(view *nodev1.ClusterView) error {
-	return Check("node "+view.GetNodeId(), view.GetFormat())
+	if view.GetProtocol() == 0 && !view.GetReady() {
+		return nil
+	}
+	return Check("node "+view.GetNodeId(), cmp.Or(view.GetProtocol(), view.GetFormat()))
 }

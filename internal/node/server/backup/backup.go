@@ -15,13 +15,13 @@ import (
 	"github.com/logd-io/logd/internal/node/server/progress"
 	"github.com/logd-io/logd/internal/replica"
 	"github.com/logd-io/logd/internal/replica/export"
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/replica/store/pack"
 	"github.com/logd-io/logd/internal/wire/apiconf"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/internal/wire/pages"
+	"github.com/logd-io/logd/internal/wire/protocol"
 	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/pkg/apierr"
 )
@@ -58,6 +58,10 @@ func (s *Service) PlanBackupPages(req *nodev1.PlanBackupRequest, stream grpc.Ser
 // cursors and queues comes from the same entry. So the backup contains the output or the dead letter of a record if
 // and only if its consumer has finished that record.
 func (s *Service) plan(ctx context.Context, req *nodev1.PlanBackupRequest, w *planWriter) (err error) {
+	// An export has the number of its format. An earlier one lacks some settings and jobs, and the backup would look complete without them.
+	if err := protocol.Check("this logd backup", req.GetExportVersion()); err != nil {
+		return err
+	}
 	by := call.CallerOf(ctx)
 	name := req.GetTopic()
 	if name != "" { // first, so that only a caller with the permission learns whether the topic exists
@@ -147,7 +151,7 @@ func (s *Service) snapshot(ctx context.Context, req *nodev1.PlanBackupRequest, c
 			return snap, err
 		}
 		lowest, err := s.Catalog.Records.Lowest(t)
-		if err := cmp.Or(err, checkVersion(&t, req), ctx.Err()); err != nil {
+		if err := cmp.Or(err, checkKeptNulls(&t, req), ctx.Err()); err != nil {
 			return snap, err
 		}
 		row := backupTopic(&t, lowest)
@@ -159,22 +163,16 @@ func (s *Service) snapshot(ctx context.Context, req *nodev1.PlanBackupRequest, c
 			now := s.Catalog.KeysOf(t.ID) // after the hold, so that it knows all null values that the backup shows as tombstones
 			row.Clean = uint64(min(cleans[t.ID], now.CleanForBackup()))
 			row.Horizon = uint64(now.Horizon)
-			// An older program cannot save it. That is no reason to stop its backups: erasing the key again has the same effect.
-			row.EndsWithErasedKey = t.EndsWithErasedKey() && req.GetExportVersion() >= export.VersionOf(entry.TombstonesExtension)
+			row.EndsWithErasedKey = t.EndsWithErasedKey()
+			row.KeepsNulls = t.KeepsNulls()
 			row.Through = uint64(t.ReadEnd())
 		}
-		// An older program can save only the doubts of a topic with keys, and not which of them concern deleted keys.
-		savesAllDoubts := req.GetExportVersion() >= export.VersionOf(entry.CheckedCutExtension)
-		if savesAllDoubts || t.HasKeys() {
-			doubtful, err := s.Catalog.Keys.DoubtfulBefore(t)
-			if err != nil {
-				return snap, err
-			}
-			row.DoubtfulBefore = uint64(doubtful)
+		doubtful, err := s.Catalog.Keys.DoubtfulBefore(t)
+		if err != nil {
+			return snap, err
 		}
-		if savesAllDoubts {
-			row.RevivedBefore = uint64(t.Keys.Partition.RevivedBefore)
-		}
+		row.DoubtfulBefore = uint64(doubtful)
+		row.RevivedBefore = uint64(t.Keys.Partition.RevivedBefore)
 		if t.HasPins() {
 			// Unfinished jobs keep records below the floor. A backup from the floor would lose these jobs.
 			row.First = uint64(min(t.Pins.From, t.Next))
@@ -185,9 +183,6 @@ func (s *Service) snapshot(ctx context.Context, req *nodev1.PlanBackupRequest, c
 		if row.GetFirst() < row.GetNext() {
 			// The size is of the same moment as the topic's end. So a large record that arrives later is not in the plan.
 			row.LargestPart = t.LargestPart
-			if err := checkExtension(entry.SizeExtension(t.LargestPart), t.Name, req.GetExportVersion()); err != nil {
-				return snap, err
-			}
 			snap.begin = min(snap.begin, begin)
 			snap.names[t.ID] = t.Name
 		}
@@ -195,26 +190,13 @@ func (s *Service) snapshot(ctx context.Context, req *nodev1.PlanBackupRequest, c
 	return snap, nil
 }
 
-// checkVersion refuses a released program that would silently drop an essential setting of the topic, or its pinned records.
-func checkVersion(t *catalog.Topic, req *nodev1.PlanBackupRequest) error {
-	essential := entry.EssentialConfig(t.Config)
-	x := entry.Newest(entry.RowExtension(t.Name, essential, t.KafkaSettings), entry.HolesExtension(t.Transactions.IsUsed))
-	if err := checkExtension(x, t.Name, req.GetExportVersion()); err != nil {
-		return err
-	}
-	if req.GetExportVersion() < export.VersionJobs && (essential != entry.LegacyTopicConfig(essential) || t.HasPins()) {
-		return apierr.Failed{Why: fmt.Sprintf("this version of logd backup cannot save topic %q, which has keys, retain_size or keep_unfinished: "+
-			"use a logd of the nodes' version", t.Name)}
-	}
-	return nil
-}
-
-// checkExtension refuses a released program that cannot save a feature of format 4 or 5.
-func checkExtension(x entry.Extension, topic string, version uint32) error {
-	if x == "" || version >= export.VersionOf(x) {
+// checkKeptNulls refuses a program of protocol 5 if its backup would delete keys.
+func checkKeptNulls(t *catalog.Topic, req *nodev1.PlanBackupRequest) error {
+	if !t.KeepsNulls() || req.GetExportVersion() >= export.VersionKeptNulls {
 		return nil
 	}
-	return apierr.Failed{Why: fmt.Sprintf("this version of logd backup cannot save topic %q, which uses %s: use a logd of the nodes' version", topic, x)}
+	return apierr.Failed{Why: fmt.Sprintf("topic %q has null values from before format 5, which this version of logd backup would restore as deletions: "+
+		"use a logd of the nodes' version", t.Name)}
 }
 
 func findTopic(sorted []catalog.Topic, name string) (int, bool) {
@@ -240,7 +222,7 @@ func planConsumers(w *planWriter, req *nodev1.PlanBackupRequest, consumers []*ma
 			continue
 		}
 		hasQueue = hasQueue || c.Queue
-		if err := planConsumer(w, c, req.GetExportVersion()); err != nil {
+		if err := planConsumer(w, c); err != nil {
 			return err
 		}
 	}
@@ -255,37 +237,17 @@ func planConsumers(w *planWriter, req *nodev1.PlanBackupRequest, consumers []*ma
 }
 
 func planEmptyRow(w *planWriter, req *nodev1.PlanBackupRequest, t *catalog.Topic) error {
-	if err := checkVersion(t, req); err != nil {
-		return err
-	}
 	row := backupTopic(t, t.Next)
 	if page := w.Page(proto.Size(row)); t.Name == req.GetTopic()+record.DeadSuffix {
-		page.DeadLetters = row // where released programs look for it
+		page.DeadLetters = row
 	} else {
 		page.Topics = append(page.Topics, row)
 	}
 	return w.Err()
 }
 
-func planConsumer(w *planWriter, c *machine.Consumer, version uint32) error {
-	if err := checkExtension(c.Extension(), c.Topic, version); err != nil {
-		return err
-	}
-	table := c.Jobs
-	if table != nil && version < export.VersionExtended {
-		// Settled letters are no setting: any cancelled dead job makes one, which must not stop an older program's backups.
-		table = table.WithoutSettled()
-	}
-	items := export.Items(c.Progress, table)
-	if version < export.VersionJobs {
-		p, ok := c.LegacyProgress()
-		if !ok {
-			return apierr.Failed{Why: fmt.Sprintf("this version of logd backup cannot save %s, which has settings of format 3, "+
-				"or more waiting jobs than its max_in_flight (%d): use a logd of the nodes' version", c.Consumer, c.MaxOpen)}
-		}
-		items = export.Items(p, nil)
-	}
-	for item := range items {
+func planConsumer(w *planWriter, c *machine.Consumer) error {
+	for item := range export.Items(c.Progress, c.Jobs) {
 		page := w.Page(len(item))
 		page.Consumers = append(page.Consumers, item)
 		if w.Err() != nil {

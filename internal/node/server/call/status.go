@@ -14,7 +14,6 @@ import (
 	"github.com/logd-io/logd/internal/base/limits/throttle"
 	"github.com/logd-io/logd/internal/replica"
 	"github.com/logd-io/logd/internal/replica/leader/dispatch"
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/identity"
 	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
@@ -91,7 +90,6 @@ func (e Errors) toAPIError(err error) error {
 		logFatal   *commitlog.FatalError
 		topic      *replica.TopicError
 		format     *replica.FormatError
-		upgrade    *replica.UpgradeError
 		growth     *replica.GrowthError
 		throttled  *throttle.Error
 		consumer   *dispatch.RefusedError
@@ -149,8 +147,6 @@ func (e Errors) toAPIError(err error) error {
 		return apierr.Overloaded{RetryAfter: consumerRetryAfter, Why: limited.Why, Limit: "consumers"}
 	case errors.As(err, &format):
 		return apierr.Failed{Why: format.Error()}
-	case errors.As(err, &upgrade):
-		return apierr.Precondition{Why: upgrade.Error()}
 	case errors.As(err, &evicted): // proxies of all versions retry OVERLOADED, keep its text, and do not blame the node
 		if evicted.Cause == nil {
 			return apierr.Overloaded{RetryAfter: consumerRetryAfter, Why: evicted.Error(), Bucket: apierr.BucketSlow}
@@ -201,7 +197,7 @@ func (e Errors) partitioned(topic string) error {
 
 // partitionedWrite refuses a write that needs one partition, but has the bare name of a topic with several.
 func (e Errors) partitionedWrite(refused *replica.TopicError) error {
-	if !refused.ExpectsKeyOffset || e.Catalog.Format() < entry.Format5 {
+	if !refused.ExpectsKeyOffset {
 		return e.partitioned(refused.Topic)
 	}
 	// The usual advice, to name a partition, would lead to a condition that misses the key's records in the others.

@@ -18,6 +18,7 @@ import (
 	"github.com/logd-io/logd/internal/replica"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
+	"github.com/logd-io/logd/internal/wire/protocol"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/tlsconf"
@@ -100,8 +101,7 @@ func (s *Status) Stats(context.Context, *nodev1.StatsRequest) (*nodev1.StatsResp
 		DiskFreeBytes: st.DiskFree, DiskLow: st.DiskLow,
 		ClockUnixNano: s.Clock().UnixNano(), DamagedEntries: st.Damaged,
 		Autopilot: autopilot, Process: s.Process, Hold: s.Hold(), Retention: s.Retention(),
-		Format: replica.Format, OldestFormat: replica.OldestFormat,
-		Frontiers: st.Frontiers, MissingPackBytes: uint64(st.Packs.MissingBytes),
+		Format: protocol.Current, Frontiers: st.Frontiers, MissingPackBytes: uint64(st.Packs.MissingBytes),
 	}, nil
 }
 
@@ -236,9 +236,8 @@ func (s *Status) clusterView(positions bool, denial string) *nodev1.ClusterView 
 		ClusterId: v.ClusterID, Term: v.Term, LeaderId: v.LeaderID, Peers: s.peers(v),
 		Visible: next, Lowest: lowest, OffsetsArePositions: s.areOffsetsPositions(),
 		NodeId: s.NodeID, Ready: v.Ready, Draining: v.Draining, Zone: s.Zone, Denial: denial, DiskLow: s.Replica.IsDiskLow(),
-		// A released proxy believes any one node, and would send parts to an older leader that has no topics.
 		Topics: s.Catalog.IsEnabled(), Format: uint32(s.Catalog.Format()),
-		BucketWaits: new(s.BucketWaits()), Version: s.Version,
+		Protocol: protocol.Current, BucketWaits: new(s.BucketWaits()), Version: s.Version,
 	}
 	if s.DiskFree != nil {
 		view.DiskFreeBytes = new(s.DiskFree())

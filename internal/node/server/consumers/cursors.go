@@ -11,12 +11,12 @@ import (
 
 	"github.com/logd-io/logd/internal/node/authz"
 	"github.com/logd-io/logd/internal/node/server/call"
-	"github.com/logd-io/logd/internal/node/server/read"
 	"github.com/logd-io/logd/internal/replica/leader/dispatch"
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/wire/largerecord"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
+	"github.com/logd-io/logd/internal/wire/protocol"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -64,8 +64,7 @@ func (s *Service) ConsumeCursor(ctx context.Context, req *logv1.TopicConsumeRequ
 			return pollResult{}, err
 		}
 		if record.IsTombstone(step.Record) && by.Identity.Role == tlsconf.RoleProxy && !req.GetWithHoles() {
-			// An older proxy's client would take the tombstone for an empty value.
-			return pollResult{}, read.RefuseOldReader(step.Done.Topic, step.Done.Offset-1)
+			return pollResult{}, protocol.TooOld("this proxy") // its client would take the tombstone for an empty value
 		}
 		if err := largerecord.Check(largeLimit(ctx), step.Done.Topic, step.Done.Offset-1, len(step.Record)); err != nil {
 			return pollResult{}, err

@@ -8,7 +8,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/logd-io/logd/internal/node/server/call"
-	"github.com/logd-io/logd/internal/replica"
 	"github.com/logd-io/logd/internal/replica/leader/dispatch"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/wire/record"
@@ -43,8 +42,6 @@ func explainFind(topic string, err error) error {
 		return apierr.KeysDisabled{Topic: topic}
 	case errors.Is(err, catalog.ErrNotFound):
 		return apierr.TopicNotFound{Topic: topic}
-	case errors.Is(err, catalog.ErrPinsNotIndexed):
-		return &replica.UpgradeError{Feature: "finding pinned jobs by key", Topic: topic}
 	case errors.Is(err, catalog.ErrNotIndexed), errors.Is(err, catalog.ErrKeyFile):
 		return apierr.NotRead{Why: call.ExplainLookup(topic, err)}
 	}

@@ -3,7 +3,6 @@ package mirror
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"sort"
 
@@ -17,8 +16,8 @@ import (
 	"github.com/logd-io/logd/internal/wire/apiconf"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/internal/wire/pages"
+	"github.com/logd-io/logd/internal/wire/protocol"
 	"github.com/logd-io/logd/internal/wire/record"
-	"github.com/logd-io/logd/pkg/apierr"
 )
 
 // maxDescriptionBytes is the largest message that callers of Describe accept.
@@ -44,7 +43,7 @@ func (s *Service) DescribePages(req *nodev1.DescribeRequest, rest pages.Source[n
 // depend on the number of topics.
 func (s *Service) describe(ctx context.Context, req *nodev1.DescribeRequest, rest pages.Source[nodev1.DescribeRequest], w *descriptionWriter) error {
 	patterns := entry.Patterns(req.GetPatterns())
-	if err := patterns.Check(); err != nil {
+	if err := cmp.Or(checkMirror(req.GetFormat()), patterns.Check()); err != nil {
 		return err
 	}
 	// A stale source could end before its copy, and the mirror would stop the topic as lost.
@@ -56,6 +55,9 @@ func (s *Service) describe(ctx context.Context, req *nodev1.DescribeRequest, res
 	state, err := s.snapshot(ctx, patterns)
 	if err != nil {
 		return err
+	}
+	if state.Format < protocol.Oldest { // a restarted Raft replays the log, whose first entries have other tables
+		return catalog.ErrRestoring
 	}
 	head.ClusterId = view.ClusterID
 	head.Version = state.Version
@@ -77,34 +79,21 @@ func (s *Service) describe(ctx context.Context, req *nodev1.DescribeRequest, res
 		return err
 	}
 	consumers := newConsumerWriter(w, req, &state)
-	knowsExtensions := req.GetFormat() != 0
+	format := req.GetFormat()
 	req, err = state.joinRequest(req, rest, consumers)
 	if err != nil {
 		return err
 	}
 	s.Catalog.Records.LearnFloors(ctx, pack.MaxWait, state.Topics...)
 	for _, t := range state.Topics {
-		if err := cmp.Or(permitMatch(call.CallerOf(ctx), t.Name), w.Err(), ctx.Err()); err != nil {
+		if err := cmp.Or(permitMatch(call.CallerOf(ctx), t.Name), s.checkKeptNulls(&t, format), w.Err(), ctx.Err()); err != nil {
 			return err
-		}
-		if x := state.extensionOf(&t); x != "" && !knowsExtensions {
-			// The mirror would drop the setting. A newer one judges by its target's format, and copies the other topics.
-			return apierr.Failed{Why: fmt.Sprintf("topic %q uses %s, which this version of logd mirror cannot copy: use a logd of the nodes' version", t.Name, x)}
-		}
-		isOldMirror := consumers.detail == nodev1.QueueDetail_QUEUE_DETAIL_UNSPECIFIED
-		needsSettings := !t.IsCopy() || t.HasKeys()
-		if isOldMirror && needsSettings && entry.EssentialConfig(t.Config) != entry.LegacyTopicConfig(t.Config) {
-			// The mirror would drop the settings that it does not know, and the copy would keep other records.
-			return apierr.Failed{Why: fmt.Sprintf("topic %q has keys, retain_size or keep_unfinished, which this version of logd mirror cannot copy: "+
-				"use a logd of the nodes' version", t.Name)}
 		}
 		described, err := s.describeTopic(t, req, state.Links)
 		if err != nil {
 			return err
 		}
-		if err := consumers.writeTopic(described, state.consumersOf(&t)); err != nil {
-			return err
-		}
+		consumers.writeTopic(described, state.consumersOf(&t))
 	}
 	return nil
 }
@@ -144,15 +133,6 @@ func (s *snapshot) consumersOf(t *catalog.Topic) []*machine.Consumer {
 		return sort.Search(len(s.Consumers), func(i int) bool { return s.Consumers[i].Topic >= topic })
 	}
 	return s.Consumers[search(t.Name):search(t.Name+"\x00")]
-}
-
-// extensionOf returns a setting of t or its queues that needs format 4.
-func (s *snapshot) extensionOf(t *catalog.Topic) entry.Extension {
-	x := cmp.Or(entry.RowExtension(t.Name, entry.EssentialConfig(t.Config), t.KafkaSettings), entry.HolesExtension(t.Transactions.IsUsed))
-	for _, c := range s.consumersOf(t) {
-		x = cmp.Or(x, c.Extension())
-	}
-	return x
 }
 
 // settingsOf returns what a mirror needs to make a copy of t.
@@ -214,16 +194,15 @@ func (s *Service) describeTopic(t catalog.Topic, req *nodev1.DescribeRequest, li
 	if err != nil {
 		return nil, err
 	}
-	if s.Catalog.Format() >= entry.Format5 {
-		d.DoubtfulBefore = uint64(doubtful)
-		d.RevivedBefore = uint64(t.Keys.Partition.RevivedBefore)
-	}
+	d.DoubtfulBefore = uint64(doubtful)
+	d.RevivedBefore = uint64(t.Keys.Partition.RevivedBefore)
 	if t.HasKeys() {
 		k := s.keysOf(&t)
 		d.Compaction = &nodev1.MirrorCompaction{Clean: uint64(k.Clean), Horizon: uint64(k.Horizon), Through: uint64(k.Through)}
 		d.Compaction.DoubtfulBefore = uint64(doubtful)
 		now := s.Catalog.KeysOf(t.ID) // after k, so that no clean offset comes without the MinHorizon that it needs
 		d.Compaction.NullsEnd = uint64(now.Nulls.End)
+		d.Compaction.KeptNullsEnd = uint64(now.Nulls.Kept.To)
 		d.Compaction.MinHorizon = uint64(now.MinHorizon)
 		d.Compaction.ErasedEnd = uint64(now.ErasedEnd)
 	}

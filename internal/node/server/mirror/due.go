@@ -3,32 +3,10 @@ package mirror
 import (
 	"bytes"
 	"encoding/binary"
-	"fmt"
-	"time"
 
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/internal/wire/record"
-	"github.com/logd-io/logd/pkg/apierr"
 )
-
-// refuseScheduled returns an error if b has a job that a target without due times would run early.
-func refuseScheduled(b *nodev1.MirrorBatch, now time.Time) error {
-	if due := latestDue(b.GetRecords()).Time(); due.After(now) {
-		return apierr.Failed{Why: fmt.Sprintf("topic %q has a job that is scheduled for %s, and the target would run it early: "+
-			"upgrade the mirror and the target, and run logd operator upgrade in the target", b.GetTopic(), due.UTC().Format(time.RFC3339))}
-	}
-	return nil
-}
-
-func latestDue(records []byte) (latest record.Millis) {
-	for len(records) > 0 {
-		var rec []byte
-		rec, records, _ = record.Cut(records)
-		due, _ := record.CutDue(rec)
-		latest = max(latest, due)
-	}
-	return latest
-}
 
 // storeCopy is record.StoreBatch for a copied batch. Its records keep their due times, tombstones their marks, and
 // placeholders get no timestamp. The exception is a batch without an index, which is from an older source or mirror.

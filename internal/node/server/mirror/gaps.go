@@ -164,9 +164,7 @@ func (r *mirrorStream) addHole(resp *nodev1.ReadResponse, to record.Offset, next
 		// In this topic, every record above the floor exists. A hole would drop it from the copy permanently.
 		return catalog.ErrRestoring
 	case w.next < lowest && !isFill, to > lowest && !w.hasKeys && (t.HasKeys() || !t.Transactions.IsUsed):
-		return r.refuseKeys(&t, w)
-	case t.Transactions.IsUsed && !r.wants(record.OutcomesTopicID):
-		return upgradeError(t.Name, string(entry.TransactionExtension))
+		return r.s.Catalog.Records.OutOfRange(t, w.next)
 	}
 	var transaction *nodev1.OpenTransaction
 	if t.Transactions.IsUsed {

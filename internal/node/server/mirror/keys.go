@@ -1,7 +1,6 @@
 package mirror
 
 import (
-	"cmp"
 	"fmt"
 
 	"github.com/logd-io/logd/internal/replica/state/entry"
@@ -31,7 +30,7 @@ func (r *mirrorStream) checkCompaction(resp *nodev1.ReadResponse, t *catalog.Top
 	case max(now.Through, now.Horizon) <= w.next:
 	case !w.hasKeys, now.Horizon > max(w.next, w.keys.Clean):
 		// The copy takes no holes yet (R7), or would miss tombstones and keep deleted keys (R8).
-		return r.refuseKeys(t, w)
+		return r.s.Catalog.Records.OutOfRange(*t, w.next)
 	case now.Through > w.keys.Through, now.Horizon > w.keys.Horizon:
 		w.keys.Through = now.Through
 		w.keys.Horizon = now.Horizon
@@ -44,8 +43,13 @@ func (r *mirrorStream) checkCompaction(resp *nodev1.ReadResponse, t *catalog.Top
 	return nil
 }
 
-func (r *mirrorStream) refuseKeys(t *catalog.Topic, w *wantedTopic) error {
-	return cmp.Or(r.refuseOldTarget(t), r.s.Catalog.Records.OutOfRange(*t, w.next))
+// checkKeptNulls refuses a mirror or a target in format 5, if the copy of t would delete keys.
+func (s *Service) checkKeptNulls(t *catalog.Topic, format uint32) error {
+	if format >= entry.Format6 || s.Catalog.KeysOf(t.ID).Nulls.Kept.To == 0 {
+		return nil
+	}
+	return apierr.Failed{Why: fmt.Sprintf("topic %q has null values from before format 5, which the copy would take for deletions: "+
+		"use a logd of the nodes' version, and run logd operator upgrade in the target", t.Name)}
 }
 
 // checkClean refuses a batch that was read for another copy of its topic. A second mirror may have begun the copy later.

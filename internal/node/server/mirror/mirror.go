@@ -17,6 +17,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/wire/apiconf"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
+	"github.com/logd-io/logd/internal/wire/protocol"
 	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/internal/wire/recorderr"
 	"github.com/logd-io/logd/internal/wire/topiclist"
@@ -166,6 +167,10 @@ func (s *Service) change(ctx context.Context, c *entry.MirrorChange) (*nodev1.Mi
 	}
 	return &nodev1.MirrorChangeResponse{Refusal: v.String()}, nil
 }
+
+// checkMirror refuses a mirror that cannot store the given format in its target. Its copies would lack settings, jobs or
+// tombstones, and would look complete.
+func checkMirror(format uint32) error { return protocol.Check("this mirror, or its target,", format) }
 
 // checkCluster refuses a request that is meant for another cluster.
 func (s *Service) checkCluster(wantID string) error {

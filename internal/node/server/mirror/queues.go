@@ -3,7 +3,6 @@ package mirror
 import (
 	"bytes"
 	"cmp"
-	"fmt"
 	"iter"
 	"maps"
 
@@ -36,7 +35,6 @@ type heldQueue struct {
 type consumerWriter struct {
 	*descriptionWriter
 	detail    nodev1.QueueDetail
-	format    uint32                         // the newest that this cluster, the mirror and its target all have
 	held      map[record.Consumer]*heldQueue // has a key for each queue of this cluster
 	heldSums  int
 	pageBytes int
@@ -50,9 +48,7 @@ func newConsumerWriter(w *descriptionWriter, req *nodev1.DescribeRequest, state 
 			held[c.Consumer] = nil
 		}
 	}
-	// Format 3 knows no settled letters. Its empty blocks would erase those that the target has settled itself.
-	format := min(req.GetFormat(), uint32(state.Format))
-	return &consumerWriter{descriptionWriter: w, detail: req.GetQueueDetail(), format: format, held: held}
+	return &consumerWriter{descriptionWriter: w, detail: req.GetQueueDetail(), held: held}
 }
 
 // noteHeld notes the queues in one page of the request.
@@ -81,22 +77,16 @@ func (w *consumerWriter) noteHeld(queues []*nodev1.MirrorQueue) error {
 }
 
 // writeTopic writes a topic with its consumers, which may continue on later pages.
-func (w *consumerWriter) writeTopic(t *nodev1.MirrorTopic, consumers []*machine.Consumer) error {
+func (w *consumerWriter) writeTopic(t *nodev1.MirrorTopic, consumers []*machine.Consumer) {
 	page := w.Page(proto.Size(t))
 	page.Topics = append(page.Topics, t)
 	w.topic = t
 	for _, c := range consumers {
-		// A cursor has no table. Neither has a queue while a restarted Raft replays entries from before the switch.
-		if c.Jobs != nil && w.detail != nodev1.QueueDetail_QUEUE_DETAIL_UNSPECIFIED {
+		if c.Queue {
 			w.writeQueue(c, t)
 			continue
 		}
-		p, ok := c.LegacyProgress()
-		if !ok {
-			return apierr.Failed{Why: fmt.Sprintf("%s has settings or waiting jobs that this version of logd mirror cannot copy: "+
-				"use a logd of the nodes' version", c.Consumer)}
-		}
-		row := p.Append(nil)
+		row := c.Progress.Append(nil)
 		part := w.continueTopic(len(row))
 		part.Consumers = append(part.Consumers, row)
 		if c.Clean != 0 {
@@ -114,7 +104,6 @@ func (w *consumerWriter) writeTopic(t *nodev1.MirrorTopic, consumers []*machine.
 			part.CursorCommits[c.Name] = committed
 		}
 	}
-	return nil
 }
 
 // continueTopic returns the message to which the caller adds a row of that size.
@@ -138,14 +127,8 @@ func (w *consumerWriter) writeQueue(c *machine.Consumer, t *nodev1.MirrorTopic) 
 	encoded := head.Encode()
 	q := &nodev1.MirrorQueue{Head: encoded, FirstUnfinished: uint64(first)}
 	switch w.detail {
-	case nodev1.QueueDetail_QUEUE_DETAIL_PROGRESS:
-		if p, ok := c.LegacyProgress(); ok {
-			q.Progress = p.Append(nil)
-		}
 	case nodev1.QueueDetail_QUEUE_DETAIL_SUMS:
-		if w.format >= entry.FormatExtended {
-			maps.Copy(sums, c.Jobs.SettledSums()) // the head has no sum of them, so that an older source can read it
-		}
+		maps.Copy(sums, c.Jobs.SettledSums()) // the head has no sum of them
 		q.Sums = map[uint64]uint64{}
 		for block, sum := range sums {
 			q.Sums[block] = sum
@@ -165,14 +148,9 @@ func (w *consumerWriter) writeQueue(c *machine.Consumer, t *nodev1.MirrorTopic) 
 
 // writeChanges writes what the target lacks of a queue.
 func (w *consumerWriter) writeChanges(c *machine.Consumer, change entry.CopiedConsumer) {
-	if name := (entry.Progress{Consumer: c.Consumer}); w.format < entry.FormatExtended && name.Extension() != "" {
-		return // the target cannot store this queue, and the mirror reports that
-	}
 	h := cmp.Or(w.held[c.Consumer], new(heldQueue))
-	if w.format >= entry.FormatExtended {
-		// The letters go first. Otherwise a promotion amid the snapshot could find a cancelled job gone, and its letter not settled.
-		w.writePages(change, c.Jobs.SettledDiff(h.sums))
-	}
+	// The letters go first. Otherwise a promotion amid the snapshot could find a cancelled job gone, and its letter not settled.
+	w.writePages(change, c.Jobs.SettledDiff(h.sums))
 	switch {
 	case c.Run.Replaces(h.Run):
 		// A new generation replaces the target's jobs, so the sums of the old one must not spare any page.

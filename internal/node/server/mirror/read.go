@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 
 	"google.golang.org/grpc"
@@ -18,7 +17,6 @@ import (
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/internal/wire/pages"
 	"github.com/logd-io/logd/internal/wire/record"
-	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/commitlog"
 )
 
@@ -27,8 +25,7 @@ const (
 	mirrorReadBytes = 256 << 10
 	// scanPositions is how many positions a stream skips before it looks whether its caller has gone.
 	scanPositions = 1 << 16
-	// maxErasedBytes is the size at which a batch with placeholders is split. They can be larger than the erased records,
-	// and an older target adds timestamps to them.
+	// maxErasedBytes is the size at which a batch with placeholders is split. They can be larger than the erased records.
 	maxErasedBytes = entry.MaxBatchBytes / 2
 )
 
@@ -40,10 +37,10 @@ type mirrorStream struct {
 	format   uint32          // the newest that the mirror and its target can store
 	position record.Position // where the scanner begins
 	scanner  *catalog.Scanner
-	wanted   map[uint64]*wantedTopic   // by id; nil: a new topic that matches no pattern
-	nextID   uint64                    // the request has selected or skipped every topic with a lower id
-	sweepAt  int                       // the size of wanted at which it forgets deleted topics
-	dones    *doneReader               // nil: the target takes neither dones nor due times
+	wanted   map[uint64]*wantedTopic // by id; nil: a new topic that matches no pattern
+	nextID   uint64                  // the request has selected or skipped every topic with a lower id
+	sweepAt  int                     // the size of wanted at which it forgets deleted topics
+	dones    *doneReader
 	checked  *catalog.View             // the last one in which checkGaps has found none
 	fills    map[uint64]*manifest.Rule // what the topics that take holes retained when the stream began
 	awaited  awaitedOutcomes
@@ -67,10 +64,8 @@ func (s *Service) Read(req *nodev1.ReadRequest, rest pages.Source[nodev1.ReadReq
 		fills: map[uint64]*manifest.Rule{}, format: req.GetFormat(),
 	}
 	r.awaited.byName = map[record.Transaction]*awaitedOutcome{}
-	if req.GetWithJobs() {
-		r.dones = &doneReader{catalog: s.Catalog, by: r.by, patterns: r.patterns, generations: map[record.Consumer]uint64{}}
-	}
-	if err := cmp.Or(r.patterns.Check(), s.checkCluster(req.GetClusterId())); err != nil {
+	r.dones = &doneReader{catalog: s.Catalog, by: r.by, patterns: r.patterns, generations: map[record.Consumer]uint64{}}
+	if err := cmp.Or(checkMirror(req.GetFormat()), r.patterns.Check(), s.checkCluster(req.GetClusterId())); err != nil {
 		return err
 	}
 	return s.Streams.ServeRead(stream, func(ctx context.Context, snd *call.Sender) error {
@@ -101,7 +96,7 @@ func (s *Service) Read(req *nodev1.ReadRequest, rest pages.Source[nodev1.ReadReq
 
 func (r *mirrorStream) wants(id uint64) bool {
 	if id == record.OutcomesTopicID { // a later batch of the same read may make the target await one
-		return int(r.format) >= entry.TransactionExtension.Format() && r.dones != nil
+		return true
 	}
 	t, isKnown := r.wanted[id]
 	return t != nil || !isKnown && id >= r.nextID
@@ -117,7 +112,7 @@ func (r *mirrorStream) open(page *nodev1.ReadRequest) error {
 		if err != nil {
 			return err
 		}
-		if err := cmp.Or(permitMatch(r.by, t.Name), r.refuseOldTarget(&t)); err != nil {
+		if err := cmp.Or(permitMatch(r.by, t.Name), r.s.checkKeptNulls(&t, r.format)); err != nil {
 			return err
 		}
 		w := &wantedTopic{name: t.Name, next: record.Offset(asked), gaps: page.GetGaps()[id]}
@@ -154,29 +149,6 @@ func (r *mirrorStream) rewind(t catalog.Topic, offset record.Offset) error {
 	return err
 }
 
-// refuseOldTarget returns an error if an older mirror or target would copy t wrongly.
-func (r *mirrorStream) refuseOldTarget(t *catalog.Topic) error {
-	var why string
-	x := entry.Newest(
-		entry.RowExtension(t.Name, entry.EssentialConfig(t.Config), ""), entry.SettingsExtension(t.KafkaSettings), entry.HolesExtension(t.Transactions.IsUsed),
-	)
-	switch {
-	case x != "" && int(r.format) < x.Format():
-		why = string(x) + ", which its copy would lack"
-	case r.dones == nil && t.HasKeys():
-		why = "keys, and the target would keep its deleted keys"
-	case r.dones == nil && t.Config.KeepUnfinished:
-		why = "keep_unfinished, and the target would delete its unfinished jobs"
-	default:
-		return nil
-	}
-	return upgradeError(t.Name, why)
-}
-
-func upgradeError(topic, feature string) error {
-	return apierr.Failed{Why: fmt.Sprintf("topic %q has %s: upgrade the mirror and the target, and run logd operator upgrade in the target", topic, feature)}
-}
-
 // discover adds a new topic, whose first record the stream has reached, unless it was deleted since.
 func (r *mirrorStream) discover(id uint64) error {
 	if len(r.wanted) >= r.sweepAt {
@@ -192,7 +164,7 @@ func (r *mirrorStream) discover(id uint64) error {
 		return err
 	case r.patterns.Match(t.Name):
 		r.wanted[id] = &wantedTopic{name: t.Name, hasKeys: t.HasKeys(), announce: settingsOf(&t)}
-		return r.refuseOldTarget(&t)
+		return r.s.checkKeptNulls(&t, r.format)
 	default:
 		r.wanted[id] = nil
 	}
@@ -235,12 +207,6 @@ func (r *mirrorStream) announceAppendOnly(resp *nodev1.ReadResponse) error {
 		t, err := r.current(id)
 		if err != nil {
 			return err
-		}
-		// A released mirror does not notice that a topic has got LogAppendTime, and would not open another stream.
-		if t.Config.AppendOnly || t.KafkaSettings.HasAppendTime() {
-			if err := r.refuseOldTarget(&t); err != nil {
-				return err
-			}
 		}
 		if t.Config.AppendOnly {
 			resp.Topics = append(resp.Topics, settingsOf(&t))
@@ -323,9 +289,6 @@ func (r *mirrorStream) addBatch(ctx context.Context, resp *nodev1.ReadResponse, 
 	if err != nil || t.next >= b.Next() {
 		return err
 	}
-	if name != (record.Transaction{}) && !r.wants(record.OutcomesTopicID) { // the topic has got them since the stream began
-		return upgradeError(t.name, string(entry.TransactionExtension))
-	}
 	// Check in each message, since the stream's own grant survives the loss of one topic's permission.
 	if n := len(resp.Batches); n == 0 || resp.Batches[n-1].GetTopicId() != b.Topic {
 		if err := permitMatch(r.by, t.name); err != nil {
@@ -334,7 +297,7 @@ func (r *mirrorStream) addBatch(ctx context.Context, resp *nodev1.ReadResponse, 
 	}
 	if !t.hasKeys && record.TombstoneEnd(b.Records) > 0 { // the topic has got its keys since the stream began
 		now, err := r.s.Catalog.FindID(b.Topic)
-		return cmp.Or(err, r.refuseKeys(&now, t))
+		return cmp.Or(err, r.s.Catalog.Records.OutOfRange(now, t.next))
 	}
 	switch t.gaps {
 	case nodev1.GapRule_GAP_RULE_HOLES:
@@ -376,16 +339,9 @@ func (r *mirrorStream) addRecords(ctx context.Context, resp *nodev1.ReadResponse
 		}
 		return r.addRecords(ctx, resp, t, b, to)
 	}
-	if record.IsLarge(len(records)) && int(r.format) < entry.LargeExtension.Format() {
-		// A released mirror stays here. A newer one learns the reason from its next survey, and stops only this topic.
-		return upgradeError(t.name, fmt.Sprintf("%s at offset %d", entry.LargeExtension, t.next))
-	}
 	sent := &nodev1.MirrorBatch{Topic: t.name, TopicId: b.Topic, FirstOffset: uint64(t.next), Count: uint32(count), Records: records, Timestamp: b.Timestamp}
 	resp.Batches = append(resp.Batches, sent)
 	t.next = to
-	if r.dones == nil {
-		return refuseScheduled(sent, r.s.Clock())
-	}
 	name, err := catalog.TransactionOf(b)
 	if err == nil && name != (record.Transaction{}) {
 		sent.Index = b.Index

@@ -7,7 +7,6 @@ import (
 
 	"github.com/logd-io/logd/internal/node/server/call"
 	"github.com/logd-io/logd/internal/replica"
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/wire/placement"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -44,16 +43,13 @@ func (s *Service) DeleteKey(ctx context.Context, req *call.Frame) (*call.Frame, 
 }
 
 // storeKeyChange checks the key of a stored part with a condition or a deletion, and makes its tombstone.
-func (s *Service) storeKeyChange(p *record.Part) error {
+func storeKeyChange(p *record.Part) error {
 	if !p.AsksForKeys() {
 		return nil
 	}
 	key := p.FirstKey()
 	if p.Delete {
 		rec, _, _ := record.Cut(p.Records)
-		if s.Catalog.Format() < entry.FormatExtended {
-			rec = record.WithoutAnyHeader(rec) // an older node could not erase them
-		}
 		p.Records = record.AppendToBatch(nil, record.AppendTombstone(nil, rec))
 		p.Delete = false
 	}

@@ -87,7 +87,7 @@ func (s *Service) storeGroup(by call.Caller, group []record.Part, to scratch, no
 			return recorderr.Refusal("", err)
 		}
 		p.Records = stored
-		if err := s.storeKeyChange(p); err != nil {
+		if err := storeKeyChange(p); err != nil {
 			return err
 		}
 		if p.Due != 0 {

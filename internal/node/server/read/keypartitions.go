@@ -5,7 +5,6 @@ import (
 	"strings"
 
 	"github.com/logd-io/logd/internal/node/server/call"
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -39,7 +38,7 @@ func (k *keyCall) partitionOf(i int) (number *uint32, id uint64) {
 		return nil, 0
 	case p.Partitions != nil:
 		return new(uint32(p.Partitions[i].Number)), p.Partitions[i].ID
-	case k.isForWhole && p.Topic.HasKeys() && k.s.Catalog.Format() >= entry.Format5:
+	case k.isForWhole && p.Topic.HasKeys():
 		// The topic may grow before the reader writes the key back, and a plain offset would then be refused.
 		return nil, p.Topic.ID
 	}

@@ -13,7 +13,6 @@ import (
 	"github.com/logd-io/logd/internal/base/rpc/burst"
 	"github.com/logd-io/logd/internal/base/wait"
 	"github.com/logd-io/logd/internal/node/server/progress"
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/replica/store/pack"
 	"github.com/logd-io/logd/internal/wire/record"
@@ -111,9 +110,6 @@ func (w *wholeStream) pause(ctx context.Context, event <-chan struct{}) {
 
 // sendPage reads and sends one page. A proxy gets a message even if the rate limit or the memory allows no read for now.
 func (w *wholeStream) sendPage(ctx context.Context) (isAtEnd bool, _ error) {
-	if err := w.checkFormat(); err != nil {
-		return false, err
-	}
 	mayRead, err := w.by.Rates.WaitRead(ctx, w.by.Principal, w.heartbeat)
 	if err != nil {
 		return false, err
@@ -155,22 +151,6 @@ func (w *wholeStream) sendPage(ctx context.Context) (isAtEnd bool, _ error) {
 		w.out.addStart(id, count)
 	}
 	return len(page) == 0, w.sendBatches(ctx, page)
-}
-
-// checkFormat refuses a stream in a format whose nodes may be unable to continue it.
-func (w *wholeStream) checkFormat() error {
-	c := w.s.Catalog
-	switch {
-	case c.Format() >= entry.Format5:
-		return nil
-	case w.query.Bookmark != "" || w.partitions > 0: // the cluster has switched, and this node has yet to apply that
-		return catalog.ErrAhead
-	case c.Partitions(w.name) > 1:
-		return &catalog.PartitionedError{Topic: w.name}
-	case w.failsOver && !w.s.Replica.View().IsLeader:
-		return w.s.Progress.BehindError()
-	}
-	return apierr.Precondition{Why: "all_partitions needs format 5; upgrade all nodes, then run logd operator upgrade"}
 }
 
 // sendBatches sends a page, up to a value that may bring a deleted key back.

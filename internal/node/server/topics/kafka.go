@@ -12,7 +12,6 @@ import (
 
 	"github.com/logd-io/logd/internal/node/authz"
 	"github.com/logd-io/logd/internal/node/server/call"
-	"github.com/logd-io/logd/internal/node/server/progress"
 	"github.com/logd-io/logd/internal/replica"
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/kafkaconf"
@@ -46,14 +45,7 @@ func (k *Kafka) DescribeTopics(ctx context.Context, req *nodev1.DescribeTopicsRe
 		return nil, apierr.Invalid{Field: "topics", Why: fmt.Sprintf("one call describes at most %d", maxDescribed)}
 	}
 	checkLoads := k.Catalog.WatchLoads()
-	var err error
-	if req.GetLocal() {
-		// An older proxy asks any node when the leader is slow to respond.
-		err = k.Progress.CatchUp(ctx, progress.DefaultWait)
-	} else {
-		err = k.Progress.ConfirmLeader(ctx)
-	}
-	if err != nil {
+	if err := k.Progress.ConfirmLeader(ctx); err != nil {
 		return nil, err
 	}
 	resp, err := k.describeTopics(ctx, req)

@@ -135,26 +135,7 @@ func (c *kafkaChange) configure(ctx context.Context, t *catalog.Topic, req *node
 	if err != nil {
 		return kafkaerr.New(kerr.InvalidConfig, "%v", err)
 	}
-	if err := c.checkFormat(to); err != nil {
-		return err
-	}
-	return c.update(ctx, t, c.fitFormat(to).LeaveClusterSize(c.Retention().GetBytes(), edits))
-}
-
-// fitFormat leaves out the native compression before format 5. Format 4 accepts compression.type=zstd, and the switch applies it.
-func (c *kafkaChange) fitFormat(t kafkaconf.Topic) kafkaconf.Topic {
-	if c.Catalog.Format() < entry.CompressionExtension.Format() {
-		t.Config.Compression = record.NoCompression
-	}
-	return t
-}
-
-// checkFormat anticipates the gate's refusal of a setting that needs format 5, since a validation proposes no entry.
-func (c *kafkaChange) checkFormat(to kafkaconf.Topic) error {
-	if x := entry.SettingsExtension(to.Pairs); x != "" && c.Catalog.Format() < x.Format() {
-		return kafkaerr.New(kerr.InvalidConfig, "%v", &replica.UpgradeError{Feature: x, Topic: c.name})
-	}
-	return nil
+	return c.update(ctx, t, to.LeaveClusterSize(c.Retention().GetBytes(), edits))
 }
 
 // warnOfMinInSync tells the operator that a client asks for more copies than an acknowledgement has. A refusal would stop the

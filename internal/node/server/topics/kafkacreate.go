@@ -50,7 +50,6 @@ func (c *kafkaChange) create(ctx context.Context, req *nodev1.ChangeTopicsReques
 		return err
 	}
 	wanted, invalid := newKafkaTopic(req, c.Retention().GetBytes())
-	wanted = c.fitFormat(wanted)
 	// Applications create their topics at each start, and go on if those exist. So that comes before other refusals.
 	switch {
 	case errors.Is(err, catalog.ErrNotFound):
@@ -62,7 +61,7 @@ func (c *kafkaChange) create(ctx context.Context, req *nodev1.ChangeTopicsReques
 	default:
 		return apierr.TopicExists{Topic: c.name}
 	}
-	if err := cmp.Or(c.refuseInternalTopic(req), invalid, c.checkFormat(wanted)); err != nil {
+	if err := cmp.Or(c.refuseInternalTopic(req), invalid); err != nil {
 		return err
 	}
 	change := entry.TopicChange{Op: entry.Create, Name: c.name, Config: wanted.Config, KafkaSettings: wanted.Pairs, IsImplicit: req.GetImplicit()}

@@ -24,7 +24,7 @@ func (k *Kafka) partitionCount(t *catalog.Topic) uint32 {
 // closeLetterGaps creates the missing partitions of a described topic of dead letters. Clients take each number below the count
 // for a partition, and will read it and commit its offset. If this fails, they get an error for the missing ones, and ask again.
 func (k *Kafka) closeLetterGaps(ctx context.Context, d *nodev1.KafkaTopicDescription) {
-	if d.GetPartitions() <= 1 || !strings.HasSuffix(d.GetName(), record.DeadSuffix) || k.Catalog.Format() < entry.Format5 {
+	if d.GetPartitions() <= 1 || !strings.HasSuffix(d.GetName(), record.DeadSuffix) {
 		return
 	}
 	rows, err := k.Catalog.Rows(d.GetName())

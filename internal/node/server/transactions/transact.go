@@ -62,12 +62,8 @@ func (svc *Service) Transact(ctx context.Context, req *nodev1.TransactRequest) (
 			c.entry.Producer.Epoch = math.MaxUint16
 		}
 	}
-	err := c.run(ctx, req)
-	if upgrade, ok := errors.AsType[*replica.UpgradeError](err); ok {
-		// With any other code, librdkafka keeps waiting.
-		err = kafkaerr.New(kerr.TransactionalIDAuthorizationFailed, "%v", upgrade)
-	}
-	c.resp.Error, err = call.SplitGroupError(err)
+	var err error
+	c.resp.Error, err = call.SplitGroupError(c.run(ctx, req))
 	return &c.resp, err
 }
 

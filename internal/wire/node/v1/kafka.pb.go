@@ -47,7 +47,7 @@ const file_node_v1_kafka_proto_rawDesc = "" +
 	"\rDeleteOffsets\x12\x1d.node.v1.DeleteOffsetsRequest\x1a\x1e.node.v1.DeleteOffsetsResponse\"\x00\x12M\n" +
 	"\fDeleteGroups\x12\x1c.node.v1.DeleteGroupsRequest\x1a\x1d.node.v1.DeleteGroupsResponse\"\x00\x12A\n" +
 	"\bTransact\x12\x18.node.v1.TransactRequest\x1a\x19.node.v1.TransactResponse\"\x00\x12e\n" +
-	"\x14DescribeTransactions\x12$.node.v1.DescribeTransactionsRequest\x1a%.node.v1.DescribeTransactionsResponse\"\x00B0Z.github.com/logd-io/logd/pkg/api/node/v1;nodev1b\x06proto3"
+	"\x14DescribeTransactions\x12$.node.v1.DescribeTransactionsRequest\x1a%.node.v1.DescribeTransactionsResponse\"\x00B6Z4github.com/logd-io/logd/internal/wire/node/v1;nodev1b\x06proto3"
 
 var file_node_v1_kafka_proto_goTypes = []any{
 	(*FetchPartitionsRequest)(nil),       // 0: node.v1.FetchPartitionsRequest

@@ -681,7 +681,7 @@ const file_node_v1_kafka_commits_proto_rawDesc = "" +
 	"\x13DeleteGroupsRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\fR\x05group\"A\n" +
 	"\x14DeleteGroupsResponse\x12)\n" +
-	"\x05error\x18\x01 \x01(\v2\x13.node.v1.KafkaErrorR\x05errorB0Z.github.com/logd-io/logd/pkg/api/node/v1;nodev1b\x06proto3"
+	"\x05error\x18\x01 \x01(\v2\x13.node.v1.KafkaErrorR\x05errorB6Z4github.com/logd-io/logd/internal/wire/node/v1;nodev1b\x06proto3"
 
 var (
 	file_node_v1_kafka_commits_proto_rawDescOnce sync.Once

@@ -85,7 +85,7 @@ const file_node_v1_kafka_error_proto_rawDesc = "" +
 	"\n" +
 	"KafkaError\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\x05R\x04code\x12\x18\n" +
-	"\amessage\x18\x02 \x01(\tR\amessageB0Z.github.com/logd-io/logd/pkg/api/node/v1;nodev1b\x06proto3"
+	"\amessage\x18\x02 \x01(\tR\amessageB6Z4github.com/logd-io/logd/internal/wire/node/v1;nodev1b\x06proto3"
 
 var (
 	file_node_v1_kafka_error_proto_rawDescOnce sync.Once

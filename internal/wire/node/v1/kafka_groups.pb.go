@@ -1786,7 +1786,7 @@ const file_node_v1_kafka_groups_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12#\n" +
 	"\rprotocol_type\x18\x02 \x01(\fR\fprotocolType\x12\x14\n" +
 	"\x05state\x18\x03 \x01(\tR\x05state\x12\x12\n" +
-	"\x04type\x18\x04 \x01(\tR\x04typeB0Z.github.com/logd-io/logd/pkg/api/node/v1;nodev1b\x06proto3"
+	"\x04type\x18\x04 \x01(\tR\x04typeB6Z4github.com/logd-io/logd/internal/wire/node/v1;nodev1b\x06proto3"
 
 var (
 	file_node_v1_kafka_groups_proto_rawDescOnce sync.Once

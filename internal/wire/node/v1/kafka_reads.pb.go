@@ -811,7 +811,7 @@ const file_node_v1_kafka_reads_proto_rawDesc = "" +
 	"\bposition\x18\x02 \x01(\x04R\bposition\x1ae\n" +
 	"\tPartition\x12)\n" +
 	"\x05error\x18\x01 \x01(\v2\x13.node.v1.KafkaErrorR\x05error\x12-\n" +
-	"\x06search\x18\x02 \x01(\v2\x15.node.v1.OffsetSearchR\x06searchB0Z.github.com/logd-io/logd/pkg/api/node/v1;nodev1b\x06proto3"
+	"\x06search\x18\x02 \x01(\v2\x15.node.v1.OffsetSearchR\x06searchB6Z4github.com/logd-io/logd/internal/wire/node/v1;nodev1b\x06proto3"
 
 var (
 	file_node_v1_kafka_reads_proto_rawDescOnce sync.Once

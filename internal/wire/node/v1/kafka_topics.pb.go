@@ -1006,7 +1006,7 @@ const file_node_v1_kafka_topics_proto_rawDesc = "" +
 	"\x06change\"d\n" +
 	"\x14ChangeTopicsResponse\x124\n" +
 	"\x05topic\x18\x01 \x01(\v2\x1e.node.v1.KafkaTopicDescriptionR\x05topic\x12\x16\n" +
-	"\x06offset\x18\x02 \x01(\x03R\x06offsetB0Z.github.com/logd-io/logd/pkg/api/node/v1;nodev1b\x06proto3"
+	"\x06offset\x18\x02 \x01(\x03R\x06offsetB6Z4github.com/logd-io/logd/internal/wire/node/v1;nodev1b\x06proto3"
 
 var (
 	file_node_v1_kafka_topics_proto_rawDescOnce sync.Once

@@ -694,7 +694,7 @@ const file_node_v1_kafka_transactions_proto_rawDesc = "" +
 	"partitions\x1a\x87\x01\n" +
 	"\tPartition\x12)\n" +
 	"\x05error\x18\x01 \x01(\v2\x13.node.v1.KafkaErrorR\x05error\x12O\n" +
-	"\tproducers\x18\x02 \x03(\v21.node.v1.DescribeTransactionsResponse.TransactionR\tproducersB0Z.github.com/logd-io/logd/pkg/api/node/v1;nodev1b\x06proto3"
+	"\tproducers\x18\x02 \x03(\v21.node.v1.DescribeTransactionsResponse.TransactionR\tproducersB6Z4github.com/logd-io/logd/internal/wire/node/v1;nodev1b\x06proto3"
 
 var (
 	file_node_v1_kafka_transactions_proto_rawDescOnce sync.Once

@@ -943,7 +943,9 @@ type MirrorCompaction struct {
 	// From format 5 on: the removal of a tombstone must raise the horizon to at least this offset.
 	MinHorizon uint64 `protobuf:"varint,6,opt,name=min_horizon,json=minHorizon,proto3" json:"min_horizon,omitempty"`
 	// From format 5 on: the record before this offset belongs to an erasure, and may expire although it is the last.
-	ErasedEnd     uint64 `protobuf:"varint,7,opt,name=erased_end,json=erasedEnd,proto3" json:"erased_end,omitempty"`
+	ErasedEnd uint64 `protobuf:"varint,7,opt,name=erased_end,json=erasedEnd,proto3" json:"erased_end,omitempty"`
+	// From format 6 on: a null value below this offset is a value, and no tombstone.
+	KeptNullsEnd  uint64 `protobuf:"varint,8,opt,name=kept_nulls_end,json=keptNullsEnd,proto3" json:"kept_nulls_end,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1023,6 +1025,13 @@ func (x *MirrorCompaction) GetMinHorizon() uint64 {
 func (x *MirrorCompaction) GetErasedEnd() uint64 {
 	if x != nil {
 		return x.ErasedEnd
+	}
+	return 0
+}
+
+func (x *MirrorCompaction) GetKeptNullsEnd() uint64 {
+	if x != nil {
+		return x.KeptNullsEnd
 	}
 	return 0
 }
@@ -1985,7 +1994,7 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01B\f\n" +
 	"\n" +
-	"_first_pin\"\xe2\x01\n" +
+	"_first_pin\"\x88\x02\n" +
 	"\x10MirrorCompaction\x12\x14\n" +
 	"\x05clean\x18\x01 \x01(\x04R\x05clean\x12\x18\n" +
 	"\ahorizon\x18\x02 \x01(\x04R\ahorizon\x12\x18\n" +
@@ -1995,7 +2004,8 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\vmin_horizon\x18\x06 \x01(\x04R\n" +
 	"minHorizon\x12\x1d\n" +
 	"\n" +
-	"erased_end\x18\a \x01(\x04R\terasedEnd\"\xb6\x04\n" +
+	"erased_end\x18\a \x01(\x04R\terasedEnd\x12$\n" +
+	"\x0ekept_nulls_end\x18\b \x01(\x04R\fkeptNullsEnd\"\xb6\x04\n" +
 	"\fMirrorOrigin\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x19\n" +
@@ -2100,7 +2110,7 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"ChangeLink\x12\x1c.node.v1.MirrorChangeRequest\x1a\x1d.node.v1.MirrorChangeResponse\"\x00\x12M\n" +
 	"\fChangeCopies\x12\x1c.node.v1.MirrorChangeRequest\x1a\x1d.node.v1.MirrorChangeResponse\"\x00\x12G\n" +
 	"\n" +
-	"StartTopic\x12\x1a.node.v1.StartTopicRequest\x1a\x1b.node.v1.StartTopicResponse\"\x00B0Z.github.com/logd-io/logd/pkg/api/node/v1;nodev1b\x06proto3"
+	"StartTopic\x12\x1a.node.v1.StartTopicRequest\x1a\x1b.node.v1.StartTopicResponse\"\x00B6Z4github.com/logd-io/logd/internal/wire/node/v1;nodev1b\x06proto3"
 
 var (
 	file_node_v1_mirror_proto_rawDescOnce sync.Once

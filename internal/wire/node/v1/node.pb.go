@@ -157,7 +157,15 @@ type Part struct {
 	// A tombstone for the key of the only record takes its place.
 	Delete bool `protobuf:"varint,9,opt,name=delete,proto3" json:"delete,omitempty"`
 	// Only on AppendKafka, where the first part of each group has it.
-	Kafka         *KafkaBatch `protobuf:"bytes,10,opt,name=kafka,proto3" json:"kafka,omitempty"`
+	Kafka *KafkaBatch `protobuf:"bytes,10,opt,name=kafka,proto3" json:"kafka,omitempty"`
+	// When the records are due, as in log.v1.NewJob. v0.5.0 would ignore it, so a proxy sets it only in format 6.
+	//
+	// Types that are valid to be assigned to Due:
+	//
+	//	*Part_At
+	//	*Part_DelayMs
+	//	*Part_Priority
+	Due           isPart_Due `protobuf_oneof:"due"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -261,6 +269,62 @@ func (x *Part) GetKafka() *KafkaBatch {
 	}
 	return nil
 }
+
+func (x *Part) GetDue() isPart_Due {
+	if x != nil {
+		return x.Due
+	}
+	return nil
+}
+
+func (x *Part) GetAt() int64 {
+	if x != nil {
+		if x, ok := x.Due.(*Part_At); ok {
+			return x.At
+		}
+	}
+	return 0
+}
+
+func (x *Part) GetDelayMs() uint64 {
+	if x != nil {
+		if x, ok := x.Due.(*Part_DelayMs); ok {
+			return x.DelayMs
+		}
+	}
+	return 0
+}
+
+func (x *Part) GetPriority() uint32 {
+	if x != nil {
+		if x, ok := x.Due.(*Part_Priority); ok {
+			return x.Priority
+		}
+	}
+	return 0
+}
+
+type isPart_Due interface {
+	isPart_Due()
+}
+
+type Part_At struct {
+	At int64 `protobuf:"varint,11,opt,name=at,proto3,oneof"`
+}
+
+type Part_DelayMs struct {
+	DelayMs uint64 `protobuf:"varint,12,opt,name=delay_ms,json=delayMs,proto3,oneof"`
+}
+
+type Part_Priority struct {
+	Priority uint32 `protobuf:"varint,13,opt,name=priority,proto3,oneof"`
+}
+
+func (*Part_At) isPart_Due() {}
+
+func (*Part_DelayMs) isPart_Due() {}
+
+func (*Part_Priority) isPart_Due() {}
 
 // KafkaBatch marks a group as the batch of a Kafka client.
 type KafkaBatch struct {
@@ -1923,6 +1987,8 @@ type BackupTopic struct {
 	EndsWithErasedKey bool `protobuf:"varint,21,opt,name=ends_with_erased_key,json=endsWithErasedKey,proto3" json:"ends_with_erased_key,omitempty"`
 	// A value below this offset may have lost its tombstone in another partition. Only with export_version 5.
 	RevivedBefore uint64 `protobuf:"varint,22,opt,name=revived_before,json=revivedBefore,proto3" json:"revived_before,omitempty"`
+	// Null values from before format 5 are values, and no tombstones. It needs export_version 6.
+	KeepsNulls bool `protobuf:"varint,26,opt,name=keeps_nulls,json=keepsNulls,proto3" json:"keeps_nulls,omitempty"`
 	// Aborts may have left holes.
 	HasTransactions bool `protobuf:"varint,24,opt,name=has_transactions,json=hasTransactions,proto3" json:"has_transactions,omitempty"`
 	// The backup has holes in place of their records, even if they are committed by the time it reads them.
@@ -2115,6 +2181,13 @@ func (x *BackupTopic) GetRevivedBefore() uint64 {
 		return x.RevivedBefore
 	}
 	return 0
+}
+
+func (x *BackupTopic) GetKeepsNulls() bool {
+	if x != nil {
+		return x.KeepsNulls
+	}
+	return false
 }
 
 func (x *BackupTopic) GetHasTransactions() bool {
@@ -2585,6 +2658,8 @@ type ClusterView struct {
 	// This node's release, and the free space of its disk. Older nodes omit both.
 	Version       string  `protobuf:"bytes,17,opt,name=version,proto3" json:"version,omitempty"`
 	DiskFreeBytes *uint64 `protobuf:"varint,18,opt,name=disk_free_bytes,json=diskFreeBytes,proto3,oneof" json:"disk_free_bytes,omitempty"`
+	// The number of package protocol. v0.5.0 omits it.
+	Protocol      uint32 `protobuf:"varint,19,opt,name=protocol,proto3" json:"protocol,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2741,6 +2816,13 @@ func (x *ClusterView) GetVersion() string {
 func (x *ClusterView) GetDiskFreeBytes() uint64 {
 	if x != nil && x.DiskFreeBytes != nil {
 		return *x.DiskFreeBytes
+	}
+	return 0
+}
+
+func (x *ClusterView) GetProtocol() uint32 {
+	if x != nil {
+		return x.Protocol
 	}
 	return 0
 }
@@ -3200,7 +3282,7 @@ type StatsResponse struct {
 	Process string `protobuf:"bytes,25,opt,name=process,proto3" json:"process,omitempty"`
 	// The strength of this process's claim to the node id. Older versions omit it.
 	Hold *Hold `protobuf:"bytes,26,opt,name=hold,proto3" json:"hold,omitempty"`
-	// The newest format of entries and checkpoints that this node reads. 0 means 1.
+	// The number of package protocol, which is also the newest format that this node reads.
 	Format uint32 `protobuf:"varint,27,opt,name=format,proto3" json:"format,omitempty"`
 	// Older versions omit it.
 	Retention *Retention `protobuf:"bytes,28,opt,name=retention,proto3" json:"retention,omitempty"`
@@ -5245,20 +5327,24 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\vrequest_key\x18\x06 \x01(\fR\n" +
 	"requestKey\x12 \n" +
 	"\vtraceparent\x18\a \x01(\tR\vtraceparent\x12#\n" +
-	"\x05parts\x18\b \x03(\v2\r.node.v1.PartR\x05parts\"\xcf\x02\n" +
+	"\x05parts\x18\b \x03(\v2\r.node.v1.PartR\x05parts\"\xa3\x03\n" +
 	"\x04Part\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\rR\x05count\x12\x18\n" +
 	"\arecords\x18\x03 \x01(\fR\arecords\x12,\n" +
-	"\x0fexpected_offset\x18\x04 \x01(\x04H\x00R\x0eexpectedOffset\x88\x01\x01\x12\x1f\n" +
+	"\x0fexpected_offset\x18\x04 \x01(\x04H\x01R\x0eexpectedOffset\x88\x01\x01\x12\x1f\n" +
 	"\vrequest_key\x18\x05 \x01(\fR\n" +
 	"requestKey\x12\x16\n" +
 	"\x06joined\x18\x06 \x01(\bR\x06joined\x12\x12\n" +
 	"\x04done\x18\a \x01(\tR\x04done\x12!\n" +
-	"\tcondition\x18\b \x01(\fH\x01R\tcondition\x88\x01\x01\x12\x16\n" +
+	"\tcondition\x18\b \x01(\fH\x02R\tcondition\x88\x01\x01\x12\x16\n" +
 	"\x06delete\x18\t \x01(\bR\x06delete\x12)\n" +
 	"\x05kafka\x18\n" +
-	" \x01(\v2\x13.node.v1.KafkaBatchR\x05kafkaB\x12\n" +
+	" \x01(\v2\x13.node.v1.KafkaBatchR\x05kafka\x12\x10\n" +
+	"\x02at\x18\v \x01(\x03H\x00R\x02at\x12\x1b\n" +
+	"\bdelay_ms\x18\f \x01(\x04H\x00R\adelayMs\x12\x1c\n" +
+	"\bpriority\x18\r \x01(\rH\x00R\bpriorityB\x05\n" +
+	"\x03dueB\x12\n" +
 	"\x10_expected_offsetB\f\n" +
 	"\n" +
 	"_condition\"\xf2\x01\n" +
@@ -5404,7 +5490,7 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\tconsumers\x18\x05 \x03(\fR\tconsumers\x127\n" +
 	"\fdead_letters\x18\x06 \x01(\v2\x14.node.v1.BackupTopicR\vdeadLetters\x12\x12\n" +
 	"\x04hold\x18\a \x01(\x06R\x04hold\x12%\n" +
-	"\x0ebeing_restored\x18\b \x03(\tR\rbeingRestored\"\xca\x06\n" +
+	"\x0ebeing_restored\x18\b \x03(\tR\rbeingRestored\"\xeb\x06\n" +
 	"\vBackupTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x14\n" +
@@ -5431,7 +5517,9 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\x0fdoubtful_before\x18\x13 \x01(\x04R\x0edoubtfulBefore\x12!\n" +
 	"\flargest_part\x18\x14 \x01(\rR\vlargestPart\x12/\n" +
 	"\x14ends_with_erased_key\x18\x15 \x01(\bR\x11endsWithErasedKey\x12%\n" +
-	"\x0erevived_before\x18\x16 \x01(\x04R\rrevivedBefore\x12)\n" +
+	"\x0erevived_before\x18\x16 \x01(\x04R\rrevivedBefore\x12\x1f\n" +
+	"\vkeeps_nulls\x18\x1a \x01(\bR\n" +
+	"keepsNulls\x12)\n" +
 	"\x10has_transactions\x18\x18 \x01(\bR\x0fhasTransactions\x12,\n" +
 	"\x04open\x18\x19 \x03(\v2\x18.node.v1.OpenTransactionR\x04open\x12 \n" +
 	"\vcompression\x18\x17 \x01(\rR\vcompression\"V\n" +
@@ -5468,7 +5556,7 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\fheartbeat_ms\x18\x01 \x01(\rR\vheartbeatMs\x12!\n" +
 	"\foffsets_step\x18\x02 \x01(\x04R\voffsetsStep\x12\x1c\n" +
 	"\tpositions\x18\x03 \x01(\bR\tpositions\x12\x1c\n" +
-	"\tprincipal\x18\x04 \x01(\tR\tprincipal\"\xbe\x04\n" +
+	"\tprincipal\x18\x04 \x01(\tR\tprincipal\"\xda\x04\n" +
 	"\vClusterView\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x12\n" +
@@ -5489,7 +5577,8 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\x06format\x18\x0f \x01(\rR\x06format\x12&\n" +
 	"\fbucket_waits\x18\x10 \x01(\x04H\x00R\vbucketWaits\x88\x01\x01\x12\x18\n" +
 	"\aversion\x18\x11 \x01(\tR\aversion\x12+\n" +
-	"\x0fdisk_free_bytes\x18\x12 \x01(\x04H\x01R\rdiskFreeBytes\x88\x01\x01B\x0f\n" +
+	"\x0fdisk_free_bytes\x18\x12 \x01(\x04H\x01R\rdiskFreeBytes\x88\x01\x01\x12\x1a\n" +
+	"\bprotocol\x18\x13 \x01(\rR\bprotocolB\x0f\n" +
 	"\r_bucket_waitsB\x12\n" +
 	"\x10_disk_free_bytes\"G\n" +
 	"\x04Peer\x12\x0e\n" +
@@ -5749,7 +5838,7 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"InstallKey\x12\x1a.node.v1.InstallKeyRequest\x1a\x10.node.v1.Keyring\"\x00\x124\n" +
 	"\x06UseKey\x12\x16.node.v1.UseKeyRequest\x1a\x10.node.v1.Keyring\"\x00\x12:\n" +
 	"\tRemoveKey\x12\x19.node.v1.RemoveKeyRequest\x1a\x10.node.v1.Keyring\"\x00\x12?\n" +
-	"\x06Tunnel\x12\x16.node.v1.TunnelRequest\x1a\x17.node.v1.TunnelResponse\"\x00(\x010\x01B0Z.github.com/logd-io/logd/pkg/api/node/v1;nodev1b\x06proto3"
+	"\x06Tunnel\x12\x16.node.v1.TunnelRequest\x1a\x17.node.v1.TunnelResponse\"\x00(\x010\x01B6Z4github.com/logd-io/logd/internal/wire/node/v1;nodev1b\x06proto3"
 
 var (
 	file_node_v1_node_proto_rawDescOnce sync.Once
@@ -5963,7 +6052,11 @@ func file_node_v1_node_proto_init() {
 	if File_node_v1_node_proto != nil {
 		return
 	}
-	file_node_v1_node_proto_msgTypes[1].OneofWrappers = []any{}
+	file_node_v1_node_proto_msgTypes[1].OneofWrappers = []any{
+		(*Part_At)(nil),
+		(*Part_DelayMs)(nil),
+		(*Part_Priority)(nil),
+	}
 	file_node_v1_node_proto_msgTypes[19].OneofWrappers = []any{}
 	file_node_v1_node_proto_msgTypes[20].OneofWrappers = []any{}
 	file_node_v1_node_proto_msgTypes[27].OneofWrappers = []any{}
