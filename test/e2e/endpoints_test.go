@@ -136,6 +136,9 @@ func grpcMethods(t *testing.T, ctx context.Context, program string, conn grpc.Cl
 	}
 	services := ask(&reflectionv1.ServerReflectionRequest{MessageRequest: &reflectionv1.ServerReflectionRequest_ListServices{}})
 	for _, service := range services.GetListServicesResponse().GetService() {
+		if strings.HasPrefix(service.GetName(), "node.v1.") {
+			continue // only logd's own programs call it, and make upgrade checks those
+		}
 		files := ask(&reflectionv1.ServerReflectionRequest{MessageRequest: &reflectionv1.ServerReflectionRequest_FileContainingSymbol{FileContainingSymbol: service.GetName()}})
 		for _, b := range files.GetFileDescriptorResponse().GetFileDescriptorProto() {
 			var file descriptorpb.FileDescriptorProto
