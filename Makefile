@@ -57,13 +57,9 @@ KAFKA_PYTHON ?= python3
 RELEASED := v0.5.0
 OLD      ?= $(or $(shell git describe --tags --abbrev=0 2>/dev/null),$(RELEASED))
 OLD_BIN  := $(BIN)/old
-# BRIDGE is the last release that serves formats 1 and 2. Their rolling upgrade passes through it. It is also the last
-# release of format 3.
-BRIDGE     := v0.3.0
-BRIDGE_BIN  = $(if $(filter $(BRIDGE),$(OLD)),$(OLD_BIN),$(BIN)/bridge)
-# The last releases of format 1 and of format 2. make upgrade-older starts from them.
-BEFORE_TOPICS := v0.1.0
-BEFORE_PACKS  := v0.2.0
+# make upgrade-older uses the last release of format 2, and the last one whose programs are too old to work with the current ones.
+BEFORE_PACKS := v0.2.0
+TOO_OLD      := v0.4.0
 
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
@@ -278,17 +274,13 @@ old:
 	tag=$$(GO=$(GO) test/promises/source.sh $(OLD) "$$tmp"); \
 	cd "$$tmp" && $(GO) build $${tag:+-tags grpcnotrace,$$tag} -buildvcs=false -ldflags '-s -w -X main.version=$(OLD)' -o $(OLD_BIN)/ ./cmd/...
 
-BUILD_BRIDGE = $(MAKE) --no-print-directory old OLD=$(BRIDGE) OLD_BIN=$(BRIDGE_BIN)
-upgrade: old ## upgrade under load from OLD (a number, tag or commit, by default the last release) with a rollback, and from formats 1 to 3
-	@$(if $(filter $(BRIDGE),$(OLD)),,$(BUILD_BRIDGE))
-	LOGD_OLD_BIN=$(OLD_BIN) LOGD_BRIDGE_BIN=$(BRIDGE_BIN) $(SYSTEM_TEST) -run '^TestUpgrade' -skip '^TestUpgradeOlder' $(TEST_FLAGS) ./test/e2e
+upgrade: old ## upgrade under load from the last release with a rollback, mix its programs with the current ones, and migrate formats 1 to 4 (OLD)
+	LOGD_OLD_BIN=$(OLD_BIN) $(SYSTEM_TEST) -run '^TestUpgrade' -skip '^TestUpgradeOlder' $(TEST_FLAGS) ./test/e2e
 
-upgrade-older: ## upgrade from v0.1.0 and v0.2.0, which wrote formats 1 and 2, and use their programs with new nodes; one test needs root
-	@$(BUILD_BRIDGE)
+upgrade-older: ## migrate what v0.2.0 writes, and check that v0.4.0 is refused without harm; one test needs root
 	@$(MAKE) --no-print-directory old OLD=$(BEFORE_PACKS) OLD_BIN=$(BIN)/before-packs
-	@$(MAKE) --no-print-directory old OLD=$(BEFORE_TOPICS) OLD_BIN=$(BIN)/before-topics
-	LOGD_BRIDGE_BIN=$(BRIDGE_BIN) LOGD_BEFORE_PACKS_BIN=$(BIN)/before-packs LOGD_BEFORE_TOPICS_BIN=$(BIN)/before-topics \
-		$(SYSTEM_TEST) -run '^TestUpgrade' -skip '^TestUpgradeLatest' $(TEST_FLAGS) ./test/e2e
+	@$(MAKE) --no-print-directory old OLD=$(TOO_OLD) OLD_BIN=$(BIN)/too-old
+	LOGD_BEFORE_PACKS_BIN=$(BIN)/before-packs LOGD_TOO_OLD_BIN=$(BIN)/too-old $(SYSTEM_TEST) -run '^TestUpgradeOlder' $(TEST_FLAGS) ./test/e2e
 
 sim: ## simulate replication in virtual time and check every step (SIM_FROM=700 SIM_SEEDS=300, SIM_HOURS=50, SIM_FOR=seconds, SIM_SEED=)
 	$(GO) test -c -o $(BIN)/sim.test ./internal/replica/sim

@@ -47,7 +47,6 @@ type taskLoad struct {
 	topics logv1.TopicsClient
 	jobs   logv1.JobsClient
 
-	hasFormat3    atomic.Bool // until then, the clients make only released calls
 	isDraining    atomic.Bool // workers finish every job, and the other clients stop
 	others        sync.WaitGroup
 	sent, refused int // only the producer uses them
@@ -55,12 +54,12 @@ type taskLoad struct {
 }
 
 // startTasks starts a taskLoad. It calls Topics through the first proxy, and Jobs through the given one.
-func (c *workload) startTasks(current *harness.Proxy, format int) *taskLoad {
-	l := &taskLoad{c: c, conn: c.w.recordedConn(c.recorder, "jobs of tasks", current, appPrincipal)}
+func (c *workload) startTasks(forJobs *harness.Proxy) *taskLoad {
+	l := &taskLoad{c: c, conn: c.w.recordedConn(c.recorder, "jobs of tasks", forJobs, appPrincipal)}
 	l.topics, l.jobs = logv1.NewTopicsClient(c.w.recordedConn(c.recorder, tasksTopic, c.w.proxy, appPrincipal)), logv1.NewJobsClient(l.conn)
 	c.extraTopics = append(c.extraTopics, tasksTopic)
 	c.w.createTopics(tasksTopic, tasksTopic+record.DeadSuffix)
-	l.setQueues(format)
+	l.createQueues()
 	for _, q := range taskQueues {
 		for i := range taskLeases + 1 {
 			c.wg.Go(func() {
@@ -82,20 +81,16 @@ func (c *workload) startTasks(current *harness.Proxy, format int) *taskLoad {
 	return l
 }
 
-// setQueues gives the queues the settings that the cluster's format has.
-func (l *taskLoad) setQueues(format int) {
+func (l *taskLoad) createQueues() {
 	for _, q := range taskQueues {
-		s := &logv1.QueueSettings{LeaseMs: new(uint32(q.lease.Milliseconds())), ByKey: &q.byKey, MaxAttempts: new(uint32(3)), MaxInFlight: new(uint32(taskLeases))}
-		topics := l.topics // a current proxy needs format 3
-		if format >= 3 {
-			topics = logv1.NewTopicsClient(l.conn)
-			s.BackoffMs, s.MaxBlocked = new(uint64(50)), new(uint32(3))
+		s := &logv1.QueueSettings{
+			LeaseMs: new(uint32(q.lease.Milliseconds())), ByKey: &q.byKey, MaxAttempts: new(uint32(3)), MaxInFlight: new(uint32(taskLeases)),
+			BackoffMs: new(uint64(50)), MaxBlocked: new(uint32(3)),
 		}
-		resp, err := topics.SetQueue(l.c.ctx, &logv1.SetQueueRequest{Topic: tasksTopic, Queue: q.name, Create: true, Settings: s})
+		resp, err := logv1.NewTopicsClient(l.conn).SetQueue(l.c.ctx, &logv1.SetQueueRequest{Topic: tasksTopic, Queue: q.name, Create: true, Settings: s})
 		require.NoError(l.c.w.t, err)
-		require.Equal(l.c.w.t, format >= 3, resp.FirstTrackedLetter != nil, "the checker tells the format by this field")
+		require.NotNil(l.c.w.t, resp.FirstTrackedLetter)
 	}
-	l.hasFormat3.Store(format >= 3)
 }
 
 // report fails the workload, unless err is nil or names a limit.
@@ -151,7 +146,7 @@ func (l *taskLoad) produce() (err error) {
 	ctx := metadata.AppendToOutgoingContext(l.c.ctx, "logd-request-id", fmt.Sprint(tasksTopic, l.sent))
 	parts, delay := []*logv1.TopicRecords{{Topic: tasksTopic, Records: []*logv1.Record{rec}}}, rand.N(4*time.Second)
 	switch {
-	case !l.hasFormat3.Load() || rand.IntN(2) == 0:
+	case rand.IntN(2) == 0:
 		_, err = l.topics.ProduceBatch(ctx, &logv1.ProduceBatchRequest{Parts: parts})
 	case rand.IntN(2) == 0:
 		_, err = l.jobs.Schedule(ctx, &logv1.ScheduleRequest{Parts: parts, Due: &logv1.ScheduleRequest_At{At: time.Now().Add(delay).UnixNano()}})
@@ -170,9 +165,6 @@ func oneOf[T any](choices ...T) T { return choices[rand.IntN(len(choices))] }
 
 // operate changes a job in any state.
 func (l *taskLoad) operate() error {
-	if !l.hasFormat3.Load() {
-		return nil
-	}
 	ctx, q := l.c.ctx, oneOf(taskQueues...)
 	list, err := l.jobs.List(ctx, &logv1.ListJobsRequest{Topic: tasksTopic, Queue: q.name, Limit: 20})
 	if len(list.GetJobs()) == 0 {
@@ -228,7 +220,6 @@ func (l *taskLoad) handle(ctx context.Context, q taskQueue, done *logv1.AckReque
 		return ack(logv1.AckAction_ACK_ACTION_GIVE_UP, 0)
 	case n <= 3:
 		return ack(logv1.AckAction_ACK_ACTION_RETRY, delay)
-	case !l.hasFormat3.Load():
 	case n <= 5:
 		return l.jobs.Retry(ctx, &logv1.RetryRequest{Topic: tasksTopic, Queue: q.name, Receipts: receipts, DelayMs: oneOf(nil, &delay)})
 	case n <= 8:

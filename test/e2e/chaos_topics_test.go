@@ -35,7 +35,7 @@ func TestChaosOverTopics(t *testing.T) {
 	c.extraTopics = []string{ledgerTopic}
 	w.createTopics(ledgerTopic)
 	c.start()
-	drain, tasks := c.startConsumers(), c.startTasks(w.proxy, 3)
+	drain, tasks := c.startConsumers(), c.startTasks(w.proxy)
 	var accepted, conflicts, cycles atomic.Uint64
 	for i := range 4 {
 		m := c.newRoamingClient(roamingClients+i, w.Proxy...)

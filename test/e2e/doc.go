@@ -4,9 +4,8 @@
 // A test's name decides which target runs it:
 //
 //	TestReleased…, TestSmoke…  make test (go test -short); they need only Go
-//	TestUpgradeLatest…         make upgrade; they need the programs of the last release, or those of format 3
-//	TestUpgradeOlder…          make upgrade-older; they need the programs of formats 1 to 3
-//	TestUpgradeFormat…         both targets; each has its own releases serve the stored clusters of formats 1 and 2
+//	TestUpgradeOlder…          make upgrade-older; they need the programs of v0.2.0 or v0.4.0
+//	other TestUpgrade…         make upgrade; those named TestUpgradeLatest… need the programs of the last release
 //	TestSystemPackag…          make release-check; they build images
 //	TestSystemKafkaClients…    make test-kafka-memory; it saturates the machine
 //	other TestSystem…          make test-system; they need root or other programs, and the build tag system

@@ -290,6 +290,7 @@ func TestUpgradeOlderWithFullDisks(t *testing.T) {
 	}
 	before := d.timeSearches("default", "big")
 	d.upgradeByFullStop()
+	naive = d.naive()
 	awaitPacks := func(n *harness.Node, bytes float64) {
 		d.until("packs grow", func() error {
 			if got := d.metric(n, "logd_packs_bytes"); got < bytes {

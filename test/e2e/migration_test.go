@@ -12,7 +12,7 @@ import (
 func (w *world) migrate(topics ...string) {
 	w.t.Helper()
 	before := w.timeSearches(topics...)
-	w.requireFormat(3, w.Nodes...)
+	w.requireFormat(newestFormat, w.Nodes...)
 	load := w.loadOf(w.proxy, "meanwhile")
 	load.more(20)
 	w.admin(bin, "erase", "-wait") // so short a log would wait five minutes for its flush

@@ -1,8 +1,10 @@
 package e2e_test
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -27,6 +29,14 @@ type sample struct {
 	Trails           []sampleTrail
 	UniqueJobs       []string            // the topics whose records are unique jobs
 	OpenTransactions []sampleTransaction // their topics are not in Topics
+
+	// Unlisted are further topics that Topics leaves out, with all their partitions: a schedule appends to them, or a read
+	// would wait for a transaction.
+	Unlisted []string `json:",omitempty"`
+	// IdleGroups names the cursors of groups without members. The leader deletes them a week after the group's last commit.
+	IdleGroups []string `json:",omitempty"`
+	// IdleSince is a time before that commit.
+	IdleSince time.Time `json:",omitzero"`
 }
 
 type sampleTopic struct {
@@ -42,6 +52,9 @@ type sampleTopic struct {
 	Histories map[string][]sampleRecord // by key; empty for a deleted key
 	Cursors   map[string]uint64         // the next offset, by name
 	Queues    map[string]sampleQueue
+
+	// Replaced has the offsets that the release's next compaction would remove. Another partition may have the newer record.
+	Replaced []uint64 `json:",omitempty"`
 }
 
 type sampleRecord struct {
@@ -82,11 +95,12 @@ type sampleToken struct{ Topic, Consumer, Text string }
 // sampleRequest is a produce with a request id, and the offset that it got.
 type sampleRequest struct {
 	Topic, Key, ID string
+	Value          string `json:",omitempty"` // ID if empty
 	Offset         uint64
 }
 
 func (r sampleRequest) send(w *world, c *client.Client) (offset uint64) {
-	offset, err := c.Topic(r.Topic).ProduceOnce(w.ctx, r.ID, &logv1.Record{Key: []byte(r.Key), Value: []byte(r.ID)})
+	offset, err := c.Topic(r.Topic).ProduceOnce(w.ctx, r.ID, &logv1.Record{Key: []byte(r.Key), Value: []byte(cmp.Or(r.Value, r.ID))})
 	require.NoError(w.t, err)
 	return offset
 }
@@ -104,8 +118,8 @@ func sampleRecordOf(r *logv1.Record) sampleRecord {
 	return s
 }
 
-// readSampleTopics reads all topics with their records, keys and consumers. It changes nothing.
-func (w *world) readSampleTopics(c *client.Client) map[string]sampleTopic {
+// readSampleTopics reads all topics but the unlisted ones, with their records, keys and consumers. It changes nothing.
+func (w *world) readSampleTopics(c *client.Client, unlisted ...string) map[string]sampleTopic {
 	list, err := logv1.NewTopicsClient(c.Conn()).ListTopics(w.ctx, &logv1.ListTopicsRequest{EachPartition: true})
 	require.NoError(w.t, err)
 	require.False(w.t, list.GetMore())
@@ -113,6 +127,9 @@ func (w *world) readSampleTopics(c *client.Client) map[string]sampleTopic {
 	for _, t := range list.GetTopics() {
 		if strings.HasSuffix(t.GetName(), openSuffix) {
 			continue // a read would wait for the transaction
+		}
+		if whole, _, _ := strings.Cut(t.GetName(), ":"); slices.Contains(unlisted, whole) {
+			continue
 		}
 		topic := c.Topic(t.GetName())
 		s := sampleTopic{
@@ -183,10 +200,12 @@ func (w *world) readSampleQueue(c *client.Client, q *logv1.Queue) sampleQueue {
 
 // requireContents requires exactly the sample's topics. It accepts only the changes that the passing of time explains.
 func (s *sample) requireContents(w *world, c *client.Client) {
-	topics := w.readSampleTopics(c)
+	topics := w.readSampleTopics(c, s.Unlisted...)
 	require.Len(w.t, topics, len(s.Topics))
 	for name, want := range s.Topics {
-		got := topics[name]
+		got := topics[name].without(want.Replaced)
+		want = want.without(want.Replaced)
+		s.acceptExpiredGroups(want, got, time.Now())
 		want.Records = want.withoutCompacted(got.Records)
 		for queue, q := range want.Queues {
 			q.acceptElapsed(got.Queues[queue], time.Now())
@@ -196,6 +215,38 @@ func (s *sample) requireContents(w *world, c *client.Client) {
 	s.requireKafkaContents(w)
 	s.requireTrails(w, c)
 	s.requireJobsUnique(w, c)
+}
+
+// without returns t as if it had no records at these offsets.
+func (t sampleTopic) without(offsets []uint64) sampleTopic {
+	if len(offsets) == 0 {
+		return t
+	}
+	keep := func(records []sampleRecord) (kept []sampleRecord) {
+		for _, r := range records {
+			if !slices.Contains(offsets, r.Offset) {
+				kept = append(kept, r)
+			}
+		}
+		return kept
+	}
+	histories := map[string][]sampleRecord{}
+	t.Records = keep(t.Records)
+	for _, r := range t.Records {
+		histories[string(r.Key)] = keep(t.Histories[string(r.Key)])
+	}
+	t.Histories = histories
+	t.Replaced = nil
+	return t
+}
+
+// acceptExpiredGroups removes the cursors of idle groups from want, if their time has come and got lacks them.
+func (s *sample) acceptExpiredGroups(want, got sampleTopic, now time.Time) {
+	const groupAge = 7 * 24 * time.Hour
+	maps.DeleteFunc(want.Cursors, func(name string, _ uint64) bool {
+		_, isListed := got.Cursors[name]
+		return !isListed && slices.Contains(s.IdleGroups, name) && now.Sub(s.IdleSince) > groupAge
+	})
 }
 
 // withoutCompacted returns t's records, except the replaced ones that got lacks. The leader may compact at any time.
@@ -209,15 +260,15 @@ func (t sampleTopic) withoutCompacted(got []sampleRecord) []sampleRecord {
 	})
 }
 
-// acceptElapsed updates the jobs of q whose time has come, if got has done so too. A due job becomes ready, and a dead
-// one is forgotten after dead_age. No setting delays either by more than a year.
+// acceptElapsed updates the jobs of q whose time has come, if got has done so too. A due job becomes ready or waits for its
+// key, and a dead one is forgotten after dead_age. No setting delays either by more than a year.
 func (q sampleQueue) acceptElapsed(got sampleQueue, now time.Time) {
 	for offset, job := range q.Jobs {
 		current, isListed := got.Jobs[offset]
 		age := now.Sub(time.Unix(0, job.Time))
 		switch job.State {
 		case logv1.JobState_JOB_STATE_SCHEDULED, logv1.JobState_JOB_STATE_DELAYED:
-			if age >= 0 && current.State == logv1.JobState_JOB_STATE_READY {
+			if age >= 0 && (current.State == logv1.JobState_JOB_STATE_READY || current.State == logv1.JobState_JOB_STATE_BLOCKED) {
 				job.State = current.State
 				job.Time = current.Time
 				q.Jobs[offset] = job

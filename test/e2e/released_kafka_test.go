@@ -192,23 +192,38 @@ func (s *sample) requireKafkaContents(w *world) {
 	}
 }
 
-// requireKafkaSessions requires that members still own their partitions, and that a producer's retry appends nothing.
-// startedAt is a time before the node's start.
-func (s *sample) requireKafkaSessions(w *world, startedAt time.Time) {
-	k := w.newKafkaCaller()
-	c := w.clientOf(w.proxy)
+// requireKafkaMembers requires that members still own their partitions. startedAt is a time before the node's start.
+func (s *sample) requireKafkaMembers(w *world, startedAt time.Time) {
 	for _, t := range s.Kafka {
 		for _, g := range t.Groups {
-			described, err := c.DescribeGroup(w.ctx, g.ID)
-			require.NoError(w.t, err)
-			if described.GetGroup().GetType() == "consumer" && time.Since(startedAt) > consumerSession {
-				w.t.Logf("the machine is too slow to check the member of %s", g.ID)
-				continue
+			g.requireMember(w, startedAt)
+		}
+	}
+}
+
+// requireMember returns false if the member's session may have ended.
+func (g sampleGroup) requireMember(w *world, startedAt time.Time) (isChecked bool) {
+	described, err := w.clientOf(w.proxy).DescribeGroup(w.ctx, g.ID)
+	require.NoError(w.t, err)
+	if described.GetGroup().GetType() == "consumer" && time.Since(startedAt) > consumerSession {
+		w.t.Logf("it is too late to check the member of %s", g.ID)
+		return false
+	}
+	require.Len(w.t, described.GetMembers(), 1, g.ID)
+	require.Equal(w.t, g.Member, described.GetMembers()[0].GetId())
+	require.EqualValues(w.t, sampleKafkaPartitions, described.GetMembers()[0].GetPartitionCount(), g.ID)
+	return true
+}
+
+// requireKafkaSessions is requireKafkaMembers that also commits the offset 1 as each member. It requires that a producer's
+// retry appends nothing.
+func (s *sample) requireKafkaSessions(w *world, startedAt time.Time) {
+	k := w.newKafkaCaller()
+	for _, t := range s.Kafka {
+		for _, g := range t.Groups {
+			if g.requireMember(w, startedAt) {
+				k.commit(t.Name, g, 1) // it needs the stored generation
 			}
-			require.Len(w.t, described.GetMembers(), 1, g.ID)
-			require.Equal(w.t, g.Member, described.GetMembers()[0].GetId())
-			require.EqualValues(w.t, sampleKafkaPartitions, described.GetMembers()[0].GetPartitionCount(), g.ID)
-			k.commit(t.Name, g, 1) // it needs the stored generation
 		}
 		if time.Since(t.ProducedAt) < producerMemory {
 			repeated := k.produce(t.Name, 1, t.idempotentBatch())

@@ -39,14 +39,19 @@ func TestReleasedPacks(t *testing.T) {
 			t.Run(filepath.Base(archive)+"/"+name, func(t *testing.T) {
 				t.Parallel()
 				dir := extract(t, archive)
-				s := sample{dir: dir}
-				d := json.NewDecoder(strings.NewReader(testutil.ReadFile(t, filepath.Join(dir, sampleContents))))
-				d.DisallowUnknownFields()
-				require.NoError(t, d.Decode(&s))
-				check(&s, prepareManaged(t), dir)
+				check(readSample(t, dir), prepareManaged(t), dir)
 			})
 		}
 	}
+}
+
+// readSample returns the sample whose archive was extracted to dir.
+func readSample(t *testing.T, dir string) *sample {
+	s := &sample{dir: dir}
+	d := json.NewDecoder(strings.NewReader(testutil.ReadFile(t, filepath.Join(dir, sampleContents))))
+	d.DisallowUnknownFields()
+	require.NoError(t, d.Decode(s))
+	return s
 }
 
 func (s *sample) openLocal(w *world, dir string) {
@@ -96,10 +101,15 @@ func (s *sample) importBackup(w *world, dir string) {
 }
 
 func (s *sample) restoreFromBucket(w *world, dir string) {
-	n := w.Nodes[0]
-	from := serveObjects(w.t, filepath.Join(dir, sampleBucket)).Options(samplePrefix)
-	w.logd("restore", "-from", from.URL, "-from-endpoint", from.Endpoint, "-from-credentials-file", from.CredentialsFile, "-name", n.Name, n.DataDir)
+	w.restoreFrom(filepath.Join(dir, sampleBucket))
 	s.requireNewCluster(w)
+}
+
+// restoreFrom makes the first node's data directory from the objects that saveObjects has written to dir.
+func (w *world) restoreFrom(dir string) {
+	n := w.Nodes[0]
+	from := serveObjects(w.t, dir).Options(samplePrefix)
+	w.logd("restore", "-from", from.URL, "-from-endpoint", from.Endpoint, "-from-credentials-file", from.CredentialsFile, "-name", n.Name, n.DataDir)
 }
 
 // requireSameCluster uses the sample's request ids, tokens and receipts. The newest request ids count at any age.

@@ -39,7 +39,7 @@ const (
 // writeSample makes a sample with the current programs.
 func writeSample(t *testing.T, archive string) {
 	w := prepareManaged(t)
-	s := w.fillWithSample(5)
+	s := w.fillWithSample(bin)
 	n := w.Nodes[0]
 	require.Positive(t, w.gauge(n.Admin, "logd_packs_unpacked_bytes"))
 
@@ -75,9 +75,9 @@ func writeSample(t *testing.T, archive string) {
 	writeArchive(t, archive, dir)
 }
 
-// fillWithSample starts a world of prepareManaged, writes a sample's state with the features of that format, and reads it back.
-func (w *world) fillWithSample(format int) *sample {
-	s := &sampleWriter{sample: sample{dir: w.t.TempDir()}, format: format, w: w, c: w.startWithClient()}
+// fillWithSample starts a world of prepareManaged, writes a sample's state, and reads it back. Commands come from that folder.
+func (w *world) fillWithSample(programs string) *sample {
+	s := &sampleWriter{sample: sample{dir: w.t.TempDir()}, programs: programs, w: w, c: w.startWithClient()}
 	s.writeBlobs()
 	s.writeTopics("early.")
 	s.ok(s.c.Topic("early.orders").Erase(w.ctx, 3))
@@ -92,9 +92,9 @@ func (w *world) fillWithSample(format int) *sample {
 // sampleWriter fills a cluster, and notes the request ids, tokens and receipts that it must honour later.
 type sampleWriter struct {
 	sample
-	format int
-	w      *world
-	c      *client.Client
+	programs string
+	w        *world
+	c        *client.Client
 }
 
 func (s *sampleWriter) ok(_ any, err error) {
@@ -143,9 +143,7 @@ func (s *sampleWriter) writeTopics(prefix string) {
 	s.writePeriodicJobs(prefix + "periodic")
 	s.writeTrail(prefix + "trail")
 	s.Kafka = append(s.Kafka, s.w.newKafkaCaller().writeTopic(prefix+"kafka"))
-	if s.format >= 5 {
-		s.writeFormat5(prefix)
-	}
+	s.writeFormat5(prefix)
 }
 
 // writeOrders makes a trimmed topic with a cursor.

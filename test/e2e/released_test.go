@@ -32,6 +32,9 @@ const (
 	// These archives each have the three nodes of a cluster.
 	format1Cluster = releasedData + "/cluster/format-1.tar.gz"
 	format2Cluster = releasedData + "/cluster/format-2.tar.gz"
+	format3Cluster = releasedData + "/cluster/format-3.tar.gz"
+	format4Cluster = releasedData + "/cluster/format-4.tar.gz"
+	format5Cluster = releasedData + "/cluster/format-5.tar.gz"
 )
 
 // Data that a release has stored opens completely. Every record is unchanged, repeated batches are recognised,
@@ -59,7 +62,7 @@ func TestReleasedData(t *testing.T) {
 
 			again := appendFixedBatch(t, w)
 			require.True(t, again.GetDuplicate())
-			require.Equal(t, sequencedValue, string(want[again.GetFirstOffset()-want[0].GetOffset()].GetValue()))
+			require.Equal(t, sequencedValue, string(want[again.GetParts()[0].GetOffset()-want[0].GetOffset()].GetValue()))
 			repeated := produceWithRequestID(t, w, requestIDValue)
 			require.Equal(t, requestIDValue, string(want[repeated-want[0].GetOffset()].GetValue()))
 
@@ -74,7 +77,7 @@ func TestReleasedData(t *testing.T) {
 			orders.more(100)
 			orders.halt()
 			require.Equal(t, repeated, produceWithRequestID(t, w, requestIDValue))
-			require.Equal(t, again.GetFirstOffset(), appendFixedBatch(t, w).GetFirstOffset())
+			require.Equal(t, again.GetParts()[0].GetOffset(), appendFixedBatch(t, w).GetParts()[0].GetOffset())
 			require.Equal(t, next+100, produceWithRequestID(t, w, "beside topics"))
 			want = append(want, &logv1.Record{Offset: next + 100, Value: []byte("beside topics")})
 			w.restart(n, bin)
@@ -90,7 +93,7 @@ func TestReleasedData(t *testing.T) {
 	}
 }
 
-// The three nodes of a released cluster start on their data at new addresses, switch to format 3, and a fourth joins them. The
+// The three nodes of a released cluster start on their data at new addresses, migrate it, and a fourth joins them. The
 // archive has a directory for each node, and the records that the release read from them.
 func TestReleasedCluster(t *testing.T) {
 	t.Parallel()
@@ -154,11 +157,12 @@ func appendFixedBatch(t *testing.T, w *world) *nodev1.AppendResponse {
 	t.Helper()
 	record, err := proto.Marshal(&logv1.Record{Value: []byte(sequencedValue)})
 	require.NoError(t, err)
-	ctx := metadata.AppendToOutgoingContext(w.ctx, "logd-original-principal", "somebody")
+	ctx := metadata.AppendToOutgoingContext(w.ctx, "logd-original-principal", "somebody", "logd-locations", "true")
 	s, err := nodev1.NewNodeClient(w.dial(w.proxy.Name, w.leader())).Append(ctx)
 	require.NoError(t, err)
 	require.NoError(t, s.Send(&nodev1.AppendRequest{
-		ProducerId: bytes.Repeat([]byte{7}, 16), Epoch: 1, Count: 1, Records: protowire.AppendBytes(nil, record),
+		ProducerId: bytes.Repeat([]byte{7}, 16), Epoch: 1, Count: 1,
+		Parts: []*nodev1.Part{{Topic: "default", Count: 1, Records: protowire.AppendBytes(nil, record)}},
 	}))
 	resp, err := s.Recv()
 	require.NoError(t, err)

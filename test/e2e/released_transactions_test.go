@@ -30,6 +30,9 @@ type sampleTransaction struct {
 	Topic, ID     string
 	ProducerID    int64
 	ProducerEpoch int16
+
+	// Committed has the values of each partition after the commit, if they are other than those three.
+	Committed map[string][]string `json:",omitempty"`
 }
 
 func (s *sampleWriter) writeFormat5(prefix string) {
@@ -101,10 +104,8 @@ func (s *sampleWriter) writeLargeAndStamped(name string) {
 func (s *sampleWriter) writeRestored(source, name string) {
 	dir := s.w.t.TempDir()
 	backup := filepath.Join(dir, sampleBackup)
-	s.w.logd("backup", "-address", s.w.proxy.Addr, "-topic", source, "-o", backup)
-	admin := s.w.Cert("admin")
-	s.w.logd("topic", "restore", "-address", s.w.Nodes[0].RPC, "-ca-cert", admin.CA, "-cert", admin.Cert, "-key", admin.Key,
-		"-i", backup, "-work-dir", filepath.Join(dir, "work"), "-no-erasures", "-as", name, "-yes", source)
+	s.w.viaProxy(s.programs, "backup", "-topic", source, "-o", backup)
+	s.w.admin(s.programs, "topic", "restore", "-i", backup, "-work-dir", filepath.Join(dir, "work"), "-no-erasures", "-as", name, "-yes", source)
 }
 
 // valuesOf returns the values of a partition's records below an offset.
@@ -120,10 +121,15 @@ func (w *world) valuesOf(topic *client.Topic, end uint64) (values []string) {
 func (s *sample) requireTransactionsCommit(w *world, c *client.Client) {
 	k := w.newKafkaCaller()
 	for _, open := range s.OpenTransactions {
-		topic := c.Topic(open.Topic)
-		stable, err := topic.StableOffsets(w.ctx)
-		require.NoError(w.t, err)
-		require.EqualValues(w.t, 1, stable.Next)
+		committed := open.Committed
+		if committed == nil {
+			committed = map[string][]string{open.Topic: {"before", "open", "after"}}
+		}
+		for partition := range committed {
+			stable, err := c.Topic(partition).StableOffsets(w.ctx)
+			require.NoError(w.t, err)
+			require.EqualValues(w.t, 1, stable.Next, partition)
+		}
 		w.until("the transaction commits", func() error {
 			req := &kmsg.EndTxnRequest{TransactionalID: open.ID, ProducerID: open.ProducerID, ProducerEpoch: open.ProducerEpoch, Commit: true}
 			err := kerr.ErrorForCode(callKafka[*kmsg.EndTxnResponse](k, req).ErrorCode)
@@ -132,7 +138,9 @@ func (s *sample) requireTransactionsCommit(w *world, c *client.Client) {
 			}
 			return err
 		})
-		require.Equal(w.t, []string{"before", "open", "after"}, w.valuesOf(topic, 3))
+		for partition, want := range committed {
+			require.Equal(w.t, want, w.valuesOf(c.Topic(partition), uint64(len(want))))
+		}
 	}
 }
 

@@ -285,25 +285,3 @@ func TestLongALeaderUsesUpItsQuota(t *testing.T) {
 	})
 	w.awaitSlowHandover(slow, "cpu")
 }
-
-// I41: a follower of an older release reports no speed. It counts towards the majority, but is not the successor.
-func TestUpgradeOlderASlowLeaderHasAnOldFollower(t *testing.T) {
-	t.Parallel()
-	old := bridgePrograms(t)
-	w := prepare(t, nil, withLongHeartbeat)
-	w.bootWith(old, w.Nodes...)
-	w.up()
-	load := w.load()
-	slow, successor := w.Nodes[0], w.Nodes[1]
-	w.elect(w.Nodes[2]) // an old leader has to skip the reports
-	w.restart(slow, bin)
-	w.restart(successor, bin)
-	load.more(100)
-	w.elect(slow)
-	feed := w.starve(slow)
-	w.awaitSlowHandover(slow, "cpu")
-	require.Same(t, successor, w.leader())
-	load.more(100)
-	feed()
-	load.finish()
-}

@@ -14,42 +14,32 @@ import (
 )
 
 // During a rolling upgrade, logd operator upgrade names exactly the old members and changes nothing, whichever version
-// leads. Left to itself, an old leader would call the cluster upgraded, or switch it to its own newest format.
+// leads. Left to itself, an old leader would call the cluster upgraded.
 func TestUpgradeLatestCommandNamesOldMembers(t *testing.T) {
 	t.Parallel()
 	old := oldPrograms(t)
-	bridge := bridgePrograms(t)
-	for name, c := range map[string]struct{ founder, old string }{
-		"the last release":             {old, old},
-		"the last release in format 3": {bridge, old},
-		"the bridge":                   {bridge, bridge},
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			w := prepare(t, nil, func(o *harness.Options) { o.Bin = c.founder })
-			w.up()
-			first, second, third := w.Nodes[0], w.Nodes[1], w.Nodes[2]
-			format := int(w.stats(first).GetFormat())
-			if c.old != c.founder {
-				w.restart(first, c.old)
-				w.restart(second, c.old)
-			}
-			w.requireUpgradeRefused(first, upgradeRefusal{old: w.Nodes}) // in one case, the third is older than the leader
+	w := prepare(t, nil, func(o *harness.Options) { o.Bin = old })
+	w.up()
+	first, second, third := w.Nodes[0], w.Nodes[1], w.Nodes[2]
+	w.requireUpgradeRefused(first, upgradeRefusal{old: w.Nodes})
 
-			w.restart(third, bin)
-			w.requireUpgradeRefused(first, upgradeRefusal{old: w.others(third)})
-			w.requireUpgradeRefused(third, upgradeRefusal{old: w.others(third)})
+	w.restart(third, bin)
+	w.requireUpgradeRefused(first, upgradeRefusal{old: w.others(third)})
+	w.requireUpgradeRefused(third, upgradeRefusal{old: w.others(third)})
 
-			w.restart(second, bin)
-			w.requireUpgradeRefused(first, upgradeRefusal{old: []*harness.Node{first}})
-			w.stop(third)
-			w.requireUpgradeRefused(first, upgradeRefusal{old: []*harness.Node{first}, silent: third})
-			w.startWith(third, bin)
+	w.restart(second, bin)
+	w.requireUpgradeRefused(first, upgradeRefusal{old: []*harness.Node{first}})
+	w.stop(third)
+	w.requireUpgradeRefused(first, upgradeRefusal{old: []*harness.Node{first}, silent: third})
+	w.startWith(third, bin)
 
-			w.restart(first, bin)
-			w.switchToNewestFormat(format)
-		})
-	}
+	w.elect(third)
+	out, err := w.adminCommand(old, "operator", "upgrade", "-yes").CombinedOutput()
+	require.Error(t, err, "the command of the last release: %s", out)
+	require.Contains(t, string(out), first.Name+".")
+
+	w.restart(first, bin)
+	w.switchToNewestFormat() // it requires that nothing has changed so far
 }
 
 // upgradeRefusal has the members that keep a cluster from switching its format.

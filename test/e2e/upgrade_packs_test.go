@@ -15,16 +15,7 @@ import (
 // The clients' histories have no violation.
 func TestUpgradeLatestWithPacksKeysAndJobs(t *testing.T) {
 	t.Parallel()
-	upgradeWithPacksKeysAndJobs(t, oldPrograms(t))
-}
-
-// The same holds for a cluster that skips the releases after the bridge, and switches from format 3 straight to the newest.
-func TestUpgradeLatestFromTheBridge(t *testing.T) {
-	t.Parallel()
-	upgradeWithPacksKeysAndJobs(t, bridgePrograms(t))
-}
-
-func upgradeWithPacksKeysAndJobs(t *testing.T, old string) {
+	old := oldPrograms(t)
 	w := prepare(t, nil, withAppPrincipal, func(o *harness.Options) {
 		o.Bin = old
 		o.NodeConfig = "log { segment_size = \"256KiB\" }\n" // each erasure begins a segment
@@ -32,14 +23,10 @@ func upgradeWithPacksKeysAndJobs(t *testing.T, old string) {
 	oldProxy := w.proxy
 	currentProxy := w.addProxyOf(bin)
 	w.up()
-	oldFormat := int(w.stats(w.Nodes[0]).GetFormat())
-	w.requireFormat(oldFormat, w.Nodes...)
-
-	w.createTopics("gated")
 	c := newWorkload(w, "orders")
 	drain := c.startConsumers()
 	w.proxy = currentProxy // so that each version of the proxy has workers
-	tasks := c.startTasks(oldProxy, 3)
+	tasks := c.startTasks(oldProxy)
 	for i, topic := range c.topics {
 		// A roaming client that follows a topic waits for the records of another writer.
 		writer := harness.InTopic(w.recordedConn(c.recorder, fmt.Sprint("unary ", i), w.Proxy[i], appPrincipal), topic)
@@ -52,9 +39,6 @@ func upgradeWithPacksKeysAndJobs(t *testing.T, old string) {
 	for _, to := range []string{bin, old} {
 		w.restart(w.Nodes[0], to)
 		w.elect(w.Nodes[0]) // both followers have the other version
-		if to == bin && oldFormat < formatOfPartitions {
-			w.requireGateClosed()
-		}
 		keys.more()
 		tasks.more()
 		w.awaitNewPacks()
@@ -66,10 +50,7 @@ func upgradeWithPacksKeysAndJobs(t *testing.T, old string) {
 	for _, n := range w.Nodes {
 		w.restart(n, bin)
 	}
-	w.switchToNewestFormat(oldFormat)
-	for _, command := range usesOfFormat4 {
-		w.admin(bin, command...)
-	}
+	w.switchToNewestFormat()
 	leader := w.leader()
 	require.NoError(t, leader.Kill())
 	keys.more()
@@ -83,26 +64,6 @@ func upgradeWithPacksKeysAndJobs(t *testing.T, old string) {
 	tasks.drain()
 	drain()
 	c.finish()
-}
-
-var usesOfFormat4 = [][]string{
-	{"topic", "set", "-append-only", "gated"},
-	{"queue", "create", "-topic", "gated", "-rate-limit", "5", "limited"},
-	{"queue", "create", "-topic", "gated", "-cron", "0 3 29 2 *", "periodic"},
-}
-
-// requireGateClosed uses new features on a current leader with older followers, which would stop at an entry of format 4.
-func (w *world) requireGateClosed() {
-	w.t.Helper()
-	w.awaitAdminOutput("needs every node running a version that reads it", "operator", "upgrade", "-yes")
-	for _, command := range usesOfFormat4 {
-		w.awaitAdminOutput("run logd operator upgrade", command...)
-	}
-	// Format 3 can store these.
-	w.admin(bin, "topic", "set", "-append-only=false", "gated")
-	w.admin(bin, "queue", "create", "-topic", "gated", "-rate-limit", "0", "plain")
-	w.admin(bin, "produce", "-topic", "gated", "-priority", "1", "urgent")
-	w.admin(bin, "queue", "move", "-topic", "gated", "-delay", "1h", "plain", "0")
 }
 
 // awaitNewPacks waits until every node has built or fetched further packs, and has taken another checkpoint. No node may

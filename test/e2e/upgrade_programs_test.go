@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -15,31 +16,28 @@ import (
 	"github.com/logd-io/logd/internal/replica"
 	"github.com/logd-io/logd/internal/testutil"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
+	"github.com/logd-io/logd/internal/wire/protocol"
 	"github.com/logd-io/logd/test/harness"
 )
 
 // The variables in which the Makefile names the folders of released programs.
 const (
-	oldVariable          = "LOGD_OLD_BIN"
-	bridgeVariable       = "LOGD_BRIDGE_BIN"
-	beforeTopicsVariable = "LOGD_BEFORE_TOPICS_BIN"
-	beforePacksVariable  = "LOGD_BEFORE_PACKS_BIN"
+	oldVariable         = "LOGD_OLD_BIN"
+	tooOldVariable      = "LOGD_TOO_OLD_BIN"
+	beforePacksVariable = "LOGD_BEFORE_PACKS_BIN"
 )
 
 const (
 	newestFormat = replica.Format
-	// formatOfPartitions is the first format with partitions, Kafka's groups and periodic jobs.
-	formatOfPartitions = 4
+	// releasedFormat is the format in which the last release begins a cluster, and which it keeps during a rolling upgrade.
+	releasedFormat = protocol.Oldest
 )
 
-// bridgePrograms returns the folder with the programs of the bridge, v0.3.0, which is the last release that serves formats 1 to 3.
-func bridgePrograms(t *testing.T) string { return programsIn(t, bridgeVariable) }
-
-// oldPrograms returns the folder with the programs of the release from which the upgrade starts.
+// oldPrograms returns the folder with the programs of the last release, from which the upgrade starts.
 func oldPrograms(t *testing.T) string { return programsIn(t, oldVariable) }
 
-// programsBeforeTopics returns the folder with the programs of v0.1.0, the last release without topics.
-func programsBeforeTopics(t *testing.T) string { return programsIn(t, beforeTopicsVariable) }
+// tooOldPrograms returns the folder with the programs of v0.4.0, the last release below protocol.Oldest.
+func tooOldPrograms(t *testing.T) string { return programsIn(t, tooOldVariable) }
 
 // programsBeforePacks returns the folder with the programs of v0.2.0, the last release of format 2.
 func programsBeforePacks(t *testing.T) string { return programsIn(t, beforePacksVariable) }
@@ -48,27 +46,29 @@ func programsBeforePacks(t *testing.T) string { return programsIn(t, beforePacks
 func programsIn(t *testing.T, variable string) string {
 	t.Helper()
 	dir := os.Getenv(variable)
-	if dir == "" && os.Getenv(bridgeVariable) == "" {
+	if os.Getenv(oldVariable) == "" && os.Getenv(tooOldVariable) == "" {
 		t.Skip(variable + " is not set; run make upgrade or make upgrade-older")
 	}
 	require.NotEmpty(t, dir, "%s is not set; doc.go says which target runs a test of this name", variable)
 	return dir
 }
 
-// skipUnlessOldHasPartitions skips a test that needs the features of format 4, if make upgrade has an OLD from before them.
-func (w *world) skipUnlessOldHasPartitions(old string) {
+func (w *world) requireFormat(want int, nodes ...*harness.Node) {
 	w.t.Helper()
-	help := testutil.CombinedOutput(w.t, exec.CommandContext(w.ctx, filepath.Join(old, "logd"), "topic", "create", "-h"))
-	if !strings.Contains(help, "-partitions") {
-		w.t.Skip("the old release has no partitions")
+	for _, n := range nodes {
+		require.EqualValues(w.t, want, w.gauge(n.Admin, "logd_format"), n.Name)
 	}
 }
 
-// switchToNewestFormat runs logd operator upgrade on a cluster in the given format.
-func (w *world) switchToNewestFormat(from int) {
+func (w *world) countInLog(n *harness.Node, pattern string) int {
+	return len(regexp.MustCompile(pattern).FindAllString(testutil.ReadFile(w.t, n.Log), -1))
+}
+
+// switchToNewestFormat runs logd operator upgrade on a cluster that the last release has begun.
+func (w *world) switchToNewestFormat() {
 	w.t.Helper()
-	w.requireFormat(from, w.Nodes...)
-	w.awaitAdminOutput(fmt.Sprintf("can switch from format %d to format %d", from, newestFormat), "operator", "upgrade", "-dry-run")
+	w.requireFormat(releasedFormat, w.Nodes...)
+	w.awaitAdminOutput(fmt.Sprintf("can switch from format %d to format %d", releasedFormat, newestFormat), "operator", "upgrade", "-dry-run")
 	w.awaitAdminOutput(fmt.Sprintf(`"format": %d`, newestFormat), "operator", "upgrade", "-yes", "-format", "json")
 }
 
@@ -131,11 +131,14 @@ func (w *world) stopAll() {
 	require.NoError(w.t, stops.Wait())
 }
 
+// upgradeByFullStop stops the nodes and w.proxy, and starts them with the current programs.
 func (w *world) upgradeByFullStop() {
 	w.t.Helper()
+	require.NoError(w.t, w.proxy.Stop(w.ctx))
 	w.stopAll()
+	w.proxy.Path = filepath.Join(bin, "logproxy")
 	w.bootWith(bin, w.Nodes...)
-	require.NoError(w.t, w.Ready(w.ctx))
+	w.up()
 }
 
 // addProxyOf adds a proxy with the program in that folder, without starting it.
@@ -185,14 +188,8 @@ func (w *world) admin(programs string, args ...string) string {
 // awaitAdminOutput runs logd against the leader, until its output has the wanted text.
 func (w *world) awaitAdminOutput(want string, args ...string) {
 	w.t.Helper()
-	w.awaitOutputOf(bin, want, args...)
-}
-
-// awaitOutputOf is awaitAdminOutput with the logd of that folder.
-func (w *world) awaitOutputOf(programs, want string, args ...string) {
-	w.t.Helper()
 	w.until(want, func() error {
-		if out, _ := w.adminCommand(programs, args...).CombinedOutput(); !strings.Contains(string(out), want) {
+		if out, _ := w.adminCommand(bin, args...).CombinedOutput(); !strings.Contains(string(out), want) {
 			return fmt.Errorf("the output is %q", out)
 		}
 		return nil

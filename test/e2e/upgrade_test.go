@@ -38,8 +38,7 @@ func TestUpgradeLatest(t *testing.T) {
 	}
 }
 
-// requireGoClientWorks writes and reads a new topic through the proxy. The Go client asks for many records in each
-// message, which released programs do not know.
+// requireGoClientWorks writes and reads a new topic through the proxy.
 func (w *world) requireGoClientWorks(name string) {
 	w.t.Helper()
 	const records, from, to = 300, 7, 290
@@ -114,9 +113,11 @@ func TestUpgradeLatestTwoProcessesWithOneID(t *testing.T) {
 	})
 	t.Run("another node runs the old version", func(t *testing.T) {
 		t.Parallel()
-		w := prepare(t, nil, withLongHeartbeat)
-		w.Nodes[2].Path = filepath.Join(old, "logd") // the last node, since the test copies the first follower
-		w.up()
+		w := startStable(t, func(o *harness.Options) { o.Bin = old })
+		for _, n := range w.Nodes[:2] { // the test copies the first follower
+			w.restart(n, bin)
+		}
+		w.elect(w.Nodes[0])
 		requireCopyExits(w, bin)
 	})
 }

@@ -2,9 +2,6 @@ package e2e_test
 
 import (
 	"fmt"
-	"net/http"
-	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -27,13 +24,13 @@ type grownTopic struct {
 
 var grownKeys = []string{"tea", "rice", "salt"}
 
-// The clients and the proxy of v0.4.0 use a topic that grows in format 5. They get the right result, or PARTITIONED.
+// Streams, conditions, HTTP and the commands of both versions treat a topic that has grown as one.
 func TestUpgradeLatestProgramsUseAGrownTopic(t *testing.T) {
-	t.Parallel()
-	w, old := prepareWithFormat4(t)
-	w.proxy.Path = filepath.Join(old, "logproxy")
-	w.up()
-	w.requireFormat(newestFormat, w.Nodes...)
+	inBothDirections(t, useAGrownTopic)
+}
+
+func useAGrownTopic(m mix) {
+	w, t := m.world, m.t
 	g := grownTopic{w, w.clientOf(w.proxy)}
 	stock := g.client.Topic("stock")
 	_, err := stock.CreateWith(w.ctx, client.TopicSettings{Keys: new(logv1.KeyMode_KEY_MODE_NEWEST), CompactionLag: new(time.Hour)})
@@ -49,64 +46,24 @@ func TestUpgradeLatestProgramsUseAGrownTopic(t *testing.T) {
 	g.putAll(2, "2")
 	g.putAll(1, "3")
 
-	t.Log("naive streams through the old proxy")
-	g.requireInOrderOrPartitioned(before, 1)
-	g.requireInOrderOrPartitioned(g.openStream(), 0)
+	g.requireInOrder(before, 1)
+	g.requireInOrder(g.openStream(), 0)
 
-	t.Log("conditions through the old proxy")
 	tea := stock.Key("tea")
-	// A released proxy does not know the condition of IfFound, and refuses it as INVALID.
-	for _, key := range []client.Key{tea.IfAbsent(), tea.IfOffset(0), tea.IfFound(outdated)} {
+	for _, key := range []client.Key{tea.IfAbsent(), tea.IfFound(outdated)} {
 		_, err := key.Append(w.ctx, "", &logv1.Record{Value: []byte("lost update")})
-		require.Contains(t, []apierr.Reason{apierr.ReasonConflict, apierr.ReasonPartitioned, apierr.ReasonInvalid}, apierr.ReasonOf(err), err)
+		require.Equal(t, apierr.ReasonConflict, apierr.ReasonOf(err), err)
 	}
 
-	t.Log("the commands of both versions through the old proxy")
-	g.requireCommands(bin, "old-proxy")
-	g.requireCommands(old, "both-old")
+	g.requireCommands(m.programs, "same-version")
+	g.requireCommands(m.nodes, "other-version")
 
-	t.Log("HTTP through the old proxy")
-	status, body := w.getFromProxy("/v1/topics/stock/records")
-	require.Equal(t, http.StatusOK, status, body)
+	body, err := harness.Get(w.ctx, "http://"+w.proxy.Addr+"/v1/topics/stock/records")
+	require.NoError(t, err)
 	require.Equal(t, 3*len(grownKeys), strings.Count(body, "\n"), body)
-	status, body = w.getFromProxy("/v1/topics/stock/keys/tea")
-	require.Equal(t, http.StatusOK, status, body)
+	body, err = harness.Get(w.ctx, "http://"+w.proxy.Addr+"/v1/topics/stock/keys/tea")
+	require.NoError(t, err)
 	require.Equal(t, "tea=3", body)
-
-	t.Log("the old commands through a current proxy")
-	require.NoError(t, w.proxy.Stop(w.ctx))
-	w.proxy.Path = filepath.Join(bin, "logproxy")
-	w.up()
-	g.requireCommands(old, "old-command")
-}
-
-// No program of v0.4.0 drops a queue's new settings silently.
-func TestUpgradeLatestProgramsMeetTheNewSettingsOfAQueue(t *testing.T) {
-	t.Parallel()
-	w, old := prepareWithFormat4(t)
-	w.proxy.Path = filepath.Join(old, "logproxy")
-	c := w.startWithClient()
-	_, err := c.Topic("mail").Create(w.ctx, 0)
-	require.NoError(t, err)
-	queue := c.Topic("mail").Queue("send")
-	_, err = queue.Ensure(w.ctx, &logv1.QueueSettings{RateBurst: new(uint32(3))})
-	require.NoError(t, err, "the old proxy passes the setting on")
-	w.admin(old, "queue", "set", "-topic", "mail", "-lease", "1m", "send")
-	described, err := queue.Describe(w.ctx)
-	require.NoError(t, err)
-	require.EqualValues(t, 3, described.GetSettings().GetRateBurst())
-
-	printed, err := w.adminCommand(old, "backup", "-topic", "mail", "-o", filepath.Join(t.TempDir(), "backup")).CombinedOutput()
-	require.Error(t, err)
-	require.Contains(t, string(printed), "rate_burst")
-
-	target := prepareManaged(t)
-	target.up()
-	mirror := harness.NewMirror(w.Cluster, target.Cluster, "mail")
-	mirror.Path = filepath.Join(old, "logd")
-	require.NoError(t, mirror.Start())
-	t.Cleanup(func() { _ = mirror.Close() })
-	w.logs(mirror, "this version cannot read")
 }
 
 func (g grownTopic) putAll(partition int, value string) {
@@ -134,13 +91,10 @@ func grownValues() (values []string) {
 	return values
 }
 
-// requireInOrderOrPartitioned reads on from a stream that has already sent that many records.
-func (g grownTopic) requireInOrderOrPartitioned(stream logv1.Topics_ConsumeStreamClient, sent int) {
+// requireInOrder reads on from a stream that has already sent that many records.
+func (g grownTopic) requireInOrder(stream logv1.Topics_ConsumeStreamClient, sent int) {
 	for _, want := range grownValues()[sent:] {
 		resp, err := stream.Recv()
-		if apierr.ReasonOf(err) == apierr.ReasonPartitioned {
-			return
-		}
 		require.NoError(g.t, err)
 		require.Equal(g.t, want, string(resp.GetRecord().GetValue()))
 	}
@@ -148,15 +102,7 @@ func (g grownTopic) requireInOrderOrPartitioned(stream logv1.Topics_ConsumeStrea
 
 // requireCommands runs the logd of that folder through the proxy, with a new cursor of that name.
 func (g grownTopic) requireCommands(programs string, cursor string) {
-	run := func(args ...string) []string {
-		cmd := exec.CommandContext(g.ctx, filepath.Join(programs, "logd"), args...)
-		cmd.Env = []string{"LOGD_ADDR=" + g.proxy.Addr}
-		var stderr strings.Builder
-		cmd.Stderr = &stderr
-		out, err := cmd.Output()
-		require.NoError(g.t, err, "%s %v: %s", programs, args, &stderr)
-		return strings.Fields(string(out))
-	}
+	run := func(args ...string) []string { return strings.Fields(g.viaProxy(programs, args...)) }
 	for _, args := range [][]string{{"-from", "earliest"}, {"-cursor", cursor}} {
 		got := run(append([]string{"consume", "-topic", "stock"}, args...)...)
 		require.Len(g.t, got, len(grownValues()), "%s %v", programs, args)

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -120,10 +119,9 @@ func (c *workload) startNaive() {
 		unary := client("unary", i)
 		c.wg.Go(func() { c.runUnary(i, unary) })
 	}
-	hasBatchStreams := c.w.proxy.Path == filepath.Join(bin, "logproxy") // released proxies lack the method
 	for i := range streamClients {
 		run := c.runStream
-		if hasBatchStreams && i%2 == 1 {
+		if i%2 == 1 {
 			run = c.runBatchStream
 		}
 		conn := c.w.recordedConn(c.recorder, fmt.Sprint("stream ", i), c.w.proxy, appPrincipal)

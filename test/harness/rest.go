@@ -6,8 +6,7 @@ import (
 	"github.com/logd-io/logd/internal/testutil/resttest"
 )
 
-// AwaitRest waits until packing and retention are at rest on all running nodes; see resttest.Await. Older releases do
-// not report that, so all these nodes must run the current program.
+// AwaitRest waits until packing and retention are at rest on all running nodes; see resttest.Await.
 func (c *Cluster) AwaitRest(ctx context.Context) error {
 	var nodes []resttest.Node
 	for _, n := range c.RunningNodes() {
