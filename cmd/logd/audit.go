@@ -118,11 +118,7 @@ func (c auditCall) withTopic(ctx context.Context, use func(*client.Topic) error)
 	if err := record.CheckTopic(*c.topic); err != nil {
 		return &cli.UsageError{Err: err}
 	}
-	leader, err := c.connect.ForWrites(ctx)
-	if err != nil {
-		return err
-	}
-	server, err := leader.DialWithCallTimeout()
+	server, err := c.connect.FindLeader(ctx, c.connect.CallTimeout())
 	if err != nil {
 		return err
 	}

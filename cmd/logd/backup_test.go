@@ -2,8 +2,6 @@ package main
 
 import (
 	"bytes"
-	"context"
-	"math"
 	"net"
 	"os"
 	"path/filepath"
@@ -14,12 +12,15 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/logd-io/logd/internal/clients/cli"
 	"github.com/logd-io/logd/internal/replica/export"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/tlstest"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
+	"github.com/logd-io/logd/internal/wire/pages"
+	"github.com/logd-io/logd/internal/wire/protocol"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/tlsconf"
 	"github.com/logd-io/logd/test/exporttest"
@@ -27,39 +28,51 @@ import (
 
 // fakeBackupNode is a fake node for backups. The test supplies its responses.
 type fakeBackupNode struct {
-	nodev1.UnimplementedNodeServer
-	fetchErr         func() error                                                    // returns the error for a read beyond the end
-	stream           func(*nodev1.FetchRequest, nodev1.Node_FetchStreamServer) error // serves the streams, one after the other
-	requestedOffsets []uint64                                                        // the offset that each stream asked for
+	fakeNode
+	plan             func() (*nodev1.BackupPlan, error) // nil: the log has [2, 12)
+	stream           backupStream                       // serves the streams, one after the other
+	requestedOffsets []uint64                           // the offset that each stream asked for
 }
 
-func (a *fakeBackupNode) Fetch(_ context.Context, req *nodev1.FetchRequest) (*nodev1.FetchResponse, error) {
-	if req.GetOffset() != math.MaxUint64 || !req.GetLinearizable() {
-		return nil, apierr.Invalid{Field: "offset", Why: "want a linearizable read beyond the end of the log"}
+type backupStream func(from uint64, s nodev1.Node_FetchBackupPagesServer) error
+
+func (a *fakeBackupNode) PlanBackupPages(_ *nodev1.PlanBackupRequest, s nodev1.Node_PlanBackupPagesServer) error {
+	if a.plan == nil {
+		return s.Send(planOf(2, 12))
 	}
-	return nil, a.fetchErr()
-}
-
-func (a *fakeBackupNode) FetchStream(req *nodev1.FetchRequest, s nodev1.Node_FetchStreamServer) error {
-	if !req.GetForBackup() {
-		return apierr.Invalid{Field: "for_backup", Why: "a backup must set it"}
+	plan, err := a.plan()
+	if err != nil {
+		return err
 	}
-	a.requestedOffsets = append(a.requestedOffsets, req.GetOffset())
-	return a.stream(req, s)
+	return s.Send(plan)
 }
 
-// logRangeError returns the error that reports the log's range as [2, 12).
-func logRangeError() error { return apierr.OutOfRange{Offset: math.MaxUint64, Lowest: 2, Next: 12} }
+func (a *fakeBackupNode) FetchBackupPages(s nodev1.Node_FetchBackupPagesServer) error {
+	req, err := receiveBackupRequest(s)
+	if err != nil {
+		return err
+	}
+	from := req.GetPlan().GetTopics()[0].GetFirst()
+	a.requestedOffsets = append(a.requestedOffsets, from)
+	return a.stream(from, s)
+}
+
+func receiveBackupRequest(s nodev1.Node_FetchBackupPagesServer) (*nodev1.FetchBackupRequest, error) {
+	return pages.Join(s.Recv, func(whole, page *nodev1.FetchBackupRequest) { proto.Merge(whole, page) })
+}
 
 const backupClusterID = "3a3a1e60-8b5e-4a3e-9f1c-1f3a7d1f0c55"
 
-// fetchResponse returns a response from the given cluster with count batches of two records each. The first batch
-// starts at the given offset.
-func fetchResponse(cluster string, from uint64, count int) *nodev1.FetchResponse {
-	r := &nodev1.FetchResponse{ClusterId: cluster, Lowest: 2, Visible: 12}
+func planOf(first, next uint64) *nodev1.BackupPlan {
+	return &nodev1.BackupPlan{ClusterId: backupClusterID, Begin: first, End: next, Topics: []*nodev1.BackupTopic{{Name: "default", Id: 1, First: first, Next: next}}}
+}
+
+// fetchResponse returns a response with count batches of two records each. The first batch starts at the given offset.
+func fetchResponse(from uint64, count int) *nodev1.FetchBackupResponse {
+	r := &nodev1.FetchBackupResponse{Position: from + uint64(2*count)}
 	for i := range count {
-		r.Batches = append(r.Batches, &nodev1.Batch{
-			FirstOffset: from + uint64(2*i), Count: 2, Timestamp: int64(1000 + i), Records: []byte{1, 'a', 2, 'b', 'c'},
+		r.Batches = append(r.Batches, &nodev1.BackupBatch{
+			Topic: "default", FirstOffset: from + uint64(2*i), Count: 2, Timestamp: int64(1000 + i), Records: []byte{1, 'a', 2, 'b', 'c'},
 		})
 	}
 	return r
@@ -68,18 +81,32 @@ func fetchResponse(cluster string, from uint64, count int) *nodev1.FetchResponse
 // backUp runs logd backup against the fake node, and returns the backup's path and the command's result.
 func backUp(t *testing.T, a *fakeBackupNode, args ...string) (file string, got result) {
 	t.Helper()
-	if a.fetchErr == nil {
-		a.fetchErr = logRangeError
-	}
 	addr := serve(t, func(srv *grpc.Server) { nodev1.RegisterNodeServer(srv, a) })
 	file = filepath.Join(t.TempDir(), "b.logd")
 	return file, logd(t, "", append([]string{"backup", "-address", addr, "-o", file}, args...)...)
 }
 
+func TestBackupSaysThatANodeIsTooOld(t *testing.T) {
+	ca := tlstest.NewCA(t, "test")
+	conf := ca.Source(t, tlsconf.RoleStorage, "n1").Server([]string{tlsconf.ALPNgRPC}, tlsconf.RoleAdmin)
+	admin := ca.Files(t, tlsconf.RoleAdmin, "you")
+	view := &nodev1.ClusterView{NodeId: "n1.00000001", Ready: true, Format: protocol.Oldest - 1}
+	for peer, node := range map[string]nodev1.NodeServer{
+		"node n1.00000001": &fakeBackupNode{fakeNode: fakeNode{view: view}},
+		"the server":       nodev1.UnimplementedNodeServer{},
+	} {
+		addr := serve(t, func(srv *grpc.Server) { nodev1.RegisterNodeServer(srv, node) }, grpc.Creds(credentials.NewTLS(conf)))
+		got := logd(t, "", "backup", "-address", addr, "-ca-cert", admin.CA, "-cert", admin.Cert, "-key", admin.Key)
+		require.Equal(t, 1, got.code)
+		require.Empty(t, got.stdout)
+		require.Contains(t, got.stderr, protocol.TooOld(peer).Error())
+	}
+}
+
 // inspect verify checks a backup file without a node.
 func TestVerifyABackup(t *testing.T) {
-	file, got := backUp(t, &fakeBackupNode{stream: func(_ *nodev1.FetchRequest, s nodev1.Node_FetchStreamServer) error {
-		return s.Send(fetchResponse(backupClusterID, 2, 5))
+	file, got := backUp(t, &fakeBackupNode{stream: func(_ uint64, s nodev1.Node_FetchBackupPagesServer) error {
+		return s.Send(fetchResponse(2, 5))
 	}})
 	require.Equal(t, 0, got.code, got.stderr)
 	got = logd(t, "", "inspect", "verify", file)
@@ -93,30 +120,32 @@ func TestVerifyABackup(t *testing.T) {
 	require.Contains(t, got.stderr, "incomplete or corrupt")
 }
 
-// The command asks again if the node does not know its position yet, waits for a node that goes away,
+// The command asks again if the node knows no leader yet, waits for a node that goes away,
 // and resumes where it stopped.
 func TestBackupResumesAfterTransientErrors(t *testing.T) {
 	a := &fakeBackupNode{}
-	a.fetchErr = func() error {
-		a.fetchErr = logRangeError
-		return apierr.PositionUnknown{}
+	a.plan = func() (*nodev1.BackupPlan, error) {
+		a.plan = nil
+		return nil, apierr.NotLeader{}
 	}
-	a.stream = func(req *nodev1.FetchRequest, s nodev1.Node_FetchStreamServer) error {
+	a.stream = func(_ uint64, s nodev1.Node_FetchBackupPagesServer) error {
 		switch len(a.requestedOffsets) {
 		case 1:
 			return apierr.Behind{Visible: 1}
 		case 2:
-			if err := s.Send(fetchResponse(backupClusterID, 2, 1)); err != nil {
+			if err := s.Send(fetchResponse(2, 1)); err != nil {
 				return err
 			}
 			return apierr.Draining{}
 		case 3:
-			if err := s.Send(fetchResponse(backupClusterID, 4, 1)); err != nil {
+			if err := s.Send(fetchResponse(4, 1)); err != nil {
 				return err
 			}
 			return apierr.Overloaded{RetryAfter: time.Second} // the client was slow
 		}
-		for _, r := range []*nodev1.FetchResponse{fetchResponse(backupClusterID, 6, 0), fetchResponse(backupClusterID, 6, 4)} {
+		last := fetchResponse(6, 3)
+		last.Batches[2].Count, last.Batches[2].Records = 1, []byte{1, 'a'} // the plan ends at 11
+		for _, r := range []*nodev1.FetchBackupResponse{fetchResponse(6, 0), last} {
 			if err := s.Send(r); err != nil {
 				return err
 			}
@@ -152,8 +181,8 @@ func TestBackupWaitsForItsNode(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, first.Close()) // fails the first attempt
 	srv := grpc.NewServer()
-	nodev1.RegisterNodeServer(srv, &fakeBackupNode{fetchErr: logRangeError, stream: func(_ *nodev1.FetchRequest, s nodev1.Node_FetchStreamServer) error {
-		return s.Send(fetchResponse(backupClusterID, 2, 5))
+	nodev1.RegisterNodeServer(srv, &fakeBackupNode{stream: func(_ uint64, s nodev1.Node_FetchBackupPagesServer) error {
+		return s.Send(fetchResponse(2, 5))
 	}})
 	served := make(chan error, 1)
 	go func() { served <- srv.Serve(lis) }()
@@ -168,7 +197,7 @@ func TestBackupWaitsForItsNode(t *testing.T) {
 // A rejected certificate stays rejected, so the command does not retry.
 func TestBackupDoesNotRetryARejectedCertificate(t *testing.T) {
 	node := tlstest.NewCA(t, "test").Source(t, tlsconf.RoleStorage, "n1")
-	addr := serve(t, func(srv *grpc.Server) { nodev1.RegisterNodeServer(srv, &fakeBackupNode{fetchErr: logRangeError}) },
+	addr := serve(t, func(srv *grpc.Server) { nodev1.RegisterNodeServer(srv, &fakeBackupNode{}) },
 		grpc.Creds(credentials.NewTLS(node.Server([]string{tlsconf.ALPNgRPC}, tlsconf.RoleAdmin))))
 	admin := tlstest.NewCA(t, "test").Files(t, tlsconf.RoleAdmin, "you")
 	began := time.Now()
@@ -180,9 +209,9 @@ func TestBackupDoesNotRetryARejectedCertificate(t *testing.T) {
 
 // An empty log has a backup, too.
 func TestBackupOfAnEmptyLog(t *testing.T) {
-	a := &fakeBackupNode{fetchErr: func() error { return apierr.OutOfRange{Offset: math.MaxUint64, Lowest: 7, Next: 7} }}
-	a.stream = func(_ *nodev1.FetchRequest, s nodev1.Node_FetchStreamServer) error {
-		return s.Send(fetchResponse(backupClusterID, 7, 0))
+	a := &fakeBackupNode{plan: func() (*nodev1.BackupPlan, error) { return planOf(7, 7), nil }}
+	a.stream = func(_ uint64, s nodev1.Node_FetchBackupPagesServer) error {
+		return s.Send(fetchResponse(7, 0))
 	}
 	file, got := backUp(t, a)
 	require.Equal(t, 0, got.code, got.stderr)
@@ -193,8 +222,8 @@ func TestBackupOfAnEmptyLog(t *testing.T) {
 
 // An incomplete backup leaves no file.
 func TestAFailedBackupLeavesNoFile(t *testing.T) {
-	sends := func(rs ...*nodev1.FetchResponse) func(*nodev1.FetchRequest, nodev1.Node_FetchStreamServer) error {
-		return func(_ *nodev1.FetchRequest, s nodev1.Node_FetchStreamServer) error {
+	sends := func(rs ...*nodev1.FetchBackupResponse) backupStream {
+		return func(_ uint64, s nodev1.Node_FetchBackupPagesServer) error {
 			for _, r := range rs {
 				if err := s.Send(r); err != nil {
 					return err
@@ -203,18 +232,17 @@ func TestAFailedBackupLeavesNoFile(t *testing.T) {
 			return apierr.OutOfRange{Offset: 4, Lowest: 6, Next: 12} // retention has deleted the next records
 		}
 	}
-	short := fetchResponse(backupClusterID, 2, 1)
+	short := fetchResponse(2, 1)
 	short.Batches[0].Records = short.Batches[0].Records[:2]
 	for name, tc := range map[string]struct {
 		args    []string
-		stream  func(*nodev1.FetchRequest, nodev1.Node_FetchStreamServer) error
+		stream  backupStream
 		wantErr string
 	}{
-		"an old node":       {nil, sends(fetchResponse("", 2, 5)), "does not support backups"},
-		"another cluster":   {nil, sends(fetchResponse(backupClusterID, 2, 1), fetchResponse("d1b2a060-8b5e-4a3e-9f1c-1f3a7d1f0c55", 4, 1)), "belongs to cluster d1b2a060"},
-		"a gap":             {nil, sends(fetchResponse(backupClusterID, 2, 1), fetchResponse(backupClusterID, 6, 1)), "offset 6 where 4 must come next"},
+		"a lost log":        {nil, func(uint64, nodev1.Node_FetchBackupPagesServer) error { return apierr.PositionUnknown{} }, "position does not exist"},
+		"a gap":             {nil, sends(fetchResponse(2, 1), fetchResponse(6, 1)), "offset 6 where 4 must come next"},
 		"a truncated batch": {nil, sends(short), "is truncated"},
-		"deleted meanwhile": {nil, sends(fetchResponse(backupClusterID, 2, 1)), "offset 4 outside [6, 12)"},
+		"deleted meanwhile": {nil, sends(fetchResponse(2, 1)), "offset 4 outside [6, 12)"},
 		"below the log":     {[]string{"-from", "1"}, nil, "all from 1 on was asked for, but the log has [2, 12)"},
 		"beyond the log":    {[]string{"-to", "13"}, nil, "[0, 13) was asked for, but the log has [2, 12)"},
 		"-from above -to":   {[]string{"-from", "5", "-to", "4"}, nil, "[5, 4) was asked for, but the log has [2, 12)"},
@@ -230,8 +258,8 @@ func TestAFailedBackupLeavesNoFile(t *testing.T) {
 
 // The command gives up on a node that falls silent.
 func TestBackupOfASilentNode(t *testing.T) {
-	stream := func(_ *nodev1.FetchRequest, s nodev1.Node_FetchStreamServer) error {
-		if err := s.Send(fetchResponse(backupClusterID, 2, 1)); err != nil {
+	stream := func(_ uint64, s nodev1.Node_FetchBackupPagesServer) error {
+		if err := s.Send(fetchResponse(2, 1)); err != nil {
 			return err
 		}
 		<-s.Context().Done()
@@ -250,12 +278,12 @@ func TestBackupRestartsAtTheNewLowestOffset(t *testing.T) {
 	for name, from := range map[string]string{"the lowest": "0", "an offset": "2"} {
 		t.Run(name, func(t *testing.T) {
 			a := &fakeBackupNode{}
-			a.stream = func(req *nodev1.FetchRequest, s nodev1.Node_FetchStreamServer) error {
-				if req.GetOffset() == 2 {
-					a.fetchErr = func() error { return apierr.OutOfRange{Offset: math.MaxUint64, Lowest: 6, Next: 12} }
+			a.stream = func(first uint64, s nodev1.Node_FetchBackupPagesServer) error {
+				if first == 2 {
+					a.plan = func() (*nodev1.BackupPlan, error) { return planOf(6, 12), nil }
 					return apierr.OutOfRange{Offset: 2, Lowest: 6, Next: 12}
 				}
-				return s.Send(fetchResponse(backupClusterID, 6, 3))
+				return s.Send(fetchResponse(6, 3))
 			}
 			file, got := backUp(t, a, "-from", from)
 			if from != "0" {
@@ -273,9 +301,9 @@ func TestBackupRestartsAtTheNewLowestOffset(t *testing.T) {
 
 // The command also gives up on a node that responds but sends no more records.
 func TestBackupOfANodeThatMakesNoProgress(t *testing.T) {
-	stream := func(_ *nodev1.FetchRequest, s nodev1.Node_FetchStreamServer) error {
+	stream := func(_ uint64, s nodev1.Node_FetchBackupPagesServer) error {
 		for {
-			if err := s.Send(fetchResponse(backupClusterID, 2, 0)); err != nil {
+			if err := s.Send(fetchResponse(2, 0)); err != nil {
 				return err
 			}
 			select {
@@ -288,7 +316,7 @@ func TestBackupOfANodeThatMakesNoProgress(t *testing.T) {
 	withGrowingTimeout(t, func(timeout time.Duration) bool {
 		file, got := backUp(t, &fakeBackupNode{stream: stream}, "-timeout", timeout.String())
 		require.NoFileExists(t, file)
-		return failsWith(t, got, "the node has only the records up to 12")
+		return failsWith(t, got, "the node has only the records up to 2")
 	})
 }
 
@@ -308,9 +336,9 @@ func (s *slowWriter) Write(b []byte) (int, error) {
 func TestBackupForASlowReader(t *testing.T) {
 	const size = 300 << 10 // more than the command buffers
 	record := testutil.Batch(make([]byte, size))
-	a := &fakeBackupNode{stream: func(_ *nodev1.FetchRequest, s nodev1.Node_FetchStreamServer) error {
+	a := &fakeBackupNode{stream: func(_ uint64, s nodev1.Node_FetchBackupPagesServer) error {
 		for off := range uint64(10) {
-			r := &nodev1.FetchResponse{ClusterId: backupClusterID, Batches: []*nodev1.Batch{{FirstOffset: 2 + off, Count: 1, Timestamp: 1, Records: record}}}
+			r := &nodev1.FetchBackupResponse{Batches: []*nodev1.BackupBatch{{Topic: "default", FirstOffset: 2 + off, Count: 1, Timestamp: 1, Records: record}}}
 			if err := s.Send(r); err != nil {
 				return err
 			}
@@ -318,7 +346,6 @@ func TestBackupForASlowReader(t *testing.T) {
 		<-s.Context().Done()
 		return nil
 	}}
-	a.fetchErr = logRangeError
 	addr := serve(t, func(srv *grpc.Server) { nodev1.RegisterNodeServer(srv, a) })
 	var out *slowWriter
 	withGrowingTimeout(t, func(timeout time.Duration) bool {

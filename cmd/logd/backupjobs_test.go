@@ -10,8 +10,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/replica/export"
-	"github.com/logd-io/logd/internal/replica/state/entry"
-	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/devcluster"
@@ -70,22 +68,7 @@ func TestABackupKeepsJobsInEveryState(t *testing.T) {
 	want := list()
 	require.Len(t, want, 6)
 
-	// A released program gets every unfinished job, or an error.
-	due := func(offset uint64) uint32 {
-		j, err := jobs.Get(ctx, &logv1.GetJobRequest{Topic: "t", Queue: "q", Offset: offset})
-		require.NoError(t, err)
-		return uint32(time.Unix(0, j.GetTime()).Add(time.Second - 1).Unix())
-	}
-	plan, err := nodev1.NewNodeClient(conn).PlanBackup(ctx, &nodev1.PlanBackupRequest{})
-	require.NoError(t, err)
-	old, err := export.AddItem(nil, plan.GetConsumers()[0])
-	require.NoError(t, err)
-	require.Equal(t, []entry.Open{{Offset: 1, Failures: 1, Due: due(1)}, {Offset: 3}, {Offset: 4}, {Offset: 5}, {Offset: 6, Due: due(6)}}, old[0].Open)
-	for _, s := range []*logv1.QueueSettings{{MaxInFlight: new(uint32(4))}, {MaxInFlight: new(uint32(5)), MaxBlocked: new(uint32(77))}} {
-		set(s)
-		_, err = nodev1.NewNodeClient(conn).PlanBackup(ctx, &nodev1.PlanBackupRequest{})
-		require.ErrorContains(t, err, `cannot save queue "q" of topic "t"`)
-	}
+	set(&logv1.QueueSettings{MaxInFlight: new(uint32(5)), MaxBlocked: new(uint32(77))})
 
 	all, one, last := filepath.Join(files, "all"), filepath.Join(files, "one"), filepath.Join(files, "last")
 	sh.ok("backup -o", all)

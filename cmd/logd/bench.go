@@ -55,11 +55,7 @@ bench produce -stream`,
 				if load.Stream && !cli.IsSet(fs, "in-flight") {
 					load.InFlight = 0
 				}
-				leader, err := flags.connect.ForWrites(ctx)
-				if err != nil {
-					return err
-				}
-				flags.connect = leader
+				flags.NeedsLeader = true
 				return flags.run(ctx, "a record until acknowledged", func(b *loadgen.Bench) { b.Produce(ctx, load) })
 			}
 		},

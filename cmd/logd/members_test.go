@@ -18,6 +18,7 @@ import (
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/tlstest"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
+	"github.com/logd-io/logd/internal/wire/protocol"
 	"github.com/logd-io/logd/pkg/agent"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
@@ -51,7 +52,7 @@ func (m *fakeNode) Stats(context.Context, *nodev1.StatsRequest) (*nodev1.StatsRe
 
 func TestMembersAndPeers(t *testing.T) {
 	ca := tlstest.NewCA(t, "test")
-	view := &nodev1.ClusterView{LeaderId: "n1.00000001"}
+	view := &nodev1.ClusterView{LeaderId: "n1.00000001", OffsetsArePositions: true, Ready: true, Format: protocol.Oldest - 1} // too old to change, but not to show
 	start := func(name, id, state string, commit uint64) string {
 		conf := ca.Source(t, tlsconf.RoleStorage, name).Server([]string{tlsconf.ALPNgRPC}, tlsconf.RoleAdmin)
 		m := &fakeNode{view: view, stats: &nodev1.StatsResponse{
@@ -146,7 +147,7 @@ func TestLeaveAnnouncesTheNodeBeforeRemovingIt(t *testing.T) {
 	const id = "n1.00000001"
 	ca := tlstest.NewCA(t, "test")
 	conf := ca.Source(t, tlsconf.RoleStorage, "n1").Server([]string{tlsconf.ALPNgRPC}, tlsconf.RoleAdmin)
-	view := &nodev1.ClusterView{NodeId: id, LeaderId: id, Peers: []*nodev1.Peer{{Id: id, Voter: true}}}
+	view := &nodev1.ClusterView{NodeId: id, LeaderId: id, Format: protocol.Current, Peers: []*nodev1.Peer{{Id: id, Voter: true}}}
 	addr := serve(t, func(srv *grpc.Server) { nodev1.RegisterNodeServer(srv, &fakeNode{view: view}) }, grpc.Creds(credentials.NewTLS(conf)))
 	view.Peers[0].RpcAddr = addr
 	admin := ca.Files(t, tlsconf.RoleAdmin, "ops")

@@ -11,7 +11,7 @@ import (
 	"github.com/logd-io/logd/internal/base/syntax"
 	"github.com/logd-io/logd/internal/clients/cli"
 	"github.com/logd-io/logd/internal/cluster/membership"
-	"github.com/logd-io/logd/internal/replica"
+	"github.com/logd-io/logd/internal/wire/protocol"
 	"github.com/logd-io/logd/pkg/agent"
 )
 
@@ -45,10 +45,13 @@ func writeStatus(env cli.Env, st agent.Status) error {
 	facts.Add("Term", st.Term)
 	facts.Add("Cluster", st.ClusterID)
 	switch {
-	case st.Format >= replica.Format:
+	case st.Format >= protocol.Current:
 		facts.Add("Format", st.Format)
-	case st.Format > 0 && st.Ready: // a node of an older release, since this one is ready only after the switch
-		facts.Add("Format", fmt.Sprintf("%d; logd operator upgrade switches to %d", st.Format, replica.Format))
+	case !st.Ready: // the node may have yet to apply a switch
+	case st.Format >= protocol.Oldest:
+		facts.Add("Format", fmt.Sprintf("%d; logd operator upgrade switches to %d", st.Format, protocol.Current))
+	case st.Format > 0:
+		facts.Add("Format", fmt.Sprintf("%d; %v", st.Format, protocol.TooOld("this cluster")))
 	}
 	offsets := fmt.Sprintf("%d to %d", st.Lowest, st.Next)
 	if st.Topics.Enabled {

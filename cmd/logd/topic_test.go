@@ -16,11 +16,13 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/clients/cli"
 	"github.com/logd-io/logd/internal/testutil"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
+	"github.com/logd-io/logd/internal/wire/pages"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/devcluster"
@@ -120,7 +122,7 @@ func TestTopicCommands(t *testing.T) {
 }
 
 func TestTopicUsageAndVersionErrors(t *testing.T) {
-	old := shell{t, []string{"LOGD_ADDR=" + serve(t, func(srv *grpc.Server) { nodev1.RegisterNodeServer(srv, &fakeBackupNode{fetchErr: logRangeError}) })}}
+	old := shell{t, []string{"LOGD_ADDR=" + serve(t, func(srv *grpc.Server) { nodev1.RegisterNodeServer(srv, &fakeBackupNode{}) })}}
 	for _, line := range []string{
 		"produce -topic= x", "produce -expected-offset 0 x", "consume -topic a/b", "topic create", "topic delete a b",
 		"topic describe ..", "topic set a", "bench produce -topics 2", "bench consume -topic a,",
@@ -192,15 +194,28 @@ type backupInterrupter struct {
 	afterMessage func()
 }
 
-func (r *backupInterrupter) PlanBackup(ctx context.Context, req *nodev1.PlanBackupRequest) (*nodev1.BackupPlan, error) {
-	return r.node.PlanBackup(ctx, req)
-}
-
-func (r *backupInterrupter) FetchBackup(req *nodev1.FetchBackupRequest, out nodev1.Node_FetchBackupServer) error {
-	in, err := r.node.FetchBackup(out.Context(), req)
+func (r *backupInterrupter) PlanBackupPages(req *nodev1.PlanBackupRequest, out nodev1.Node_PlanBackupPagesServer) error {
+	in, err := r.node.PlanBackupPages(out.Context(), req)
 	if err != nil {
 		return err
 	}
+	plan, err := pages.Join(in.Recv, func(whole, page *nodev1.BackupPlan) { proto.Merge(whole, page) })
+	if err != nil {
+		return err
+	}
+	return out.Send(plan)
+}
+
+func (r *backupInterrupter) FetchBackupPages(out nodev1.Node_FetchBackupPagesServer) error {
+	req, err := receiveBackupRequest(out)
+	if err != nil {
+		return err
+	}
+	in, err := r.node.FetchBackupPages(out.Context())
+	if err != nil {
+		return err
+	}
+	_, _ = in.Send(req), in.CloseSend() // Recv returns the cause of a failure
 	resp, err := in.Recv()
 	if err != nil {
 		return err

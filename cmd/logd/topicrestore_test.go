@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -21,6 +20,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/store/bucket/s3"
 	"github.com/logd-io/logd/internal/testutil"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
+	"github.com/logd-io/logd/internal/wire/protocol"
 	"github.com/logd-io/logd/pkg/devcluster"
 	"github.com/logd-io/logd/pkg/devcluster/clustertest"
 )
@@ -192,13 +192,13 @@ type olderCluster struct {
 	nodev1.UnimplementedMirrorServer
 }
 
-func (olderCluster) Describe(context.Context, *nodev1.DescribeRequest) (*nodev1.Description, error) {
-	return &nodev1.Description{Format: 4}, nil
+func (olderCluster) DescribePages(stream nodev1.Mirror_DescribePagesServer) error {
+	return stream.Send(&nodev1.Description{Format: 4})
 }
 
-func TestTopicRestoreNeedsFormat5(t *testing.T) {
+func TestTopicRestoreSaysThatAClusterIsTooOld(t *testing.T) {
 	t.Parallel()
 	address := serve(t, func(s *grpc.Server) { nodev1.RegisterMirrorServer(s, olderCluster{}) })
 	got := shell{t, nil}.exitsWith(1, "topic restore -abort -cert unused -address http://"+address+" orders")
-	require.Contains(t, got.stderr, "needs format 5, and the cluster is in format 4: upgrade all nodes and proxies, and run logd operator upgrade")
+	require.Contains(t, got.stderr, protocol.TooOld("the cluster").Error())
 }

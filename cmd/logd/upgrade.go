@@ -4,7 +4,6 @@ import (
 	"context"
 	"flag"
 	"fmt"
-	"strings"
 
 	"github.com/logd-io/logd/cmd/internal/nodes"
 	"github.com/logd-io/logd/cmd/internal/standalone"
@@ -16,42 +15,6 @@ type upgradeResult struct {
 	Previous uint32 `json:"previous_format"`
 	Format   uint32 `json:"format"`
 	DryRun   bool   `json:"dry_run"`
-	// AffectedTopics have Kafka settings that begin to apply with the switch. OmittedTopics counts further ones.
-	AffectedTopics []affectedTopic `json:"affected_topics,omitempty"`
-	OmittedTopics  uint32          `json:"omitted_topics,omitempty"`
-}
-
-type affectedTopic struct {
-	Name     string   `json:"name"`
-	Settings []string `json:"settings"`
-}
-
-// affectedText lists the affected topics for people, or returns "".
-func (r *upgradeResult) affectedText() string {
-	if len(r.AffectedTopics) == 0 {
-		return ""
-	}
-	var text strings.Builder
-	fmt.Fprintf(&text, "These settings had no effect so far. In format %d they apply.\n"+
-		"All but compression.type decide which records Kafka's producers may write:\n", r.Format)
-	for _, t := range r.AffectedTopics {
-		fmt.Fprintf(&text, "  %s: %s\n", t.Name, strings.Join(t.Settings, " "))
-	}
-	if r.OmittedTopics > 0 {
-		fmt.Fprintf(&text, "  and those of %d more topics\n", r.OmittedTopics)
-	}
-	text.WriteString("To keep a setting from applying, delete it with kafka-configs.sh.\n")
-	return text.String()
-}
-
-// nullsText warns of the only data that a switch deletes, or returns "".
-func (r *upgradeResult) nullsText() string {
-	const firstWithNullTombstones = 5
-	if r.Format < firstWithNullTombstones || r.Previous >= firstWithNullTombstones {
-		return ""
-	}
-	return "In topics with keys = newest, the switch deletes each key whose newest value is null, as Kafka would.\n" +
-		"To keep such a key, first give it an empty value.\n"
 }
 
 func upgradeCommand() cli.Command {
@@ -60,14 +23,12 @@ func upgradeCommand() cli.Command {
 		Synopsis: "Switch the cluster to the newest storage format",
 		Long: `Switches a running cluster to the newest format of this version. This cannot be undone:
 older versions can no longer read the data. Clients keep working. First upgrade the proxies,
-mirrors and backup programs. A new cluster needs no switch; docs/ops/upgrade.md says which
-features need one. Before it switches, the command names the topics whose stored Kafka
-settings will begin to apply.
+mirrors and backup programs. The switch deletes nothing, and a new cluster needs none.
+docs/ops/upgrade.md has the steps.
 
 Every node must be running a version that reads the format, whichever of them leads. Otherwise
 the command names the nodes that are old or do not respond, changes nothing, and exits with 1.
-A cluster in format 1 or 2 is the exception: it switches to format 3, so that this version can
-serve it.
+It also changes nothing in a cluster whose format is older than 5, but shows that format.
 
 Give the address of any node and a certificate of role admin, or -data-dir.`,
 		Examples: "operator upgrade -address node1:8400 -dry-run\noperator upgrade -data-dir data",
@@ -110,27 +71,17 @@ func upgrade(ctx context.Context, env cli.Env, connect *cli.Connect, format cli.
 	if err != nil {
 		return err
 	}
-	r := upgradeResult{Previous: plan.GetPreviousFormat(), Format: plan.GetFormat(), DryRun: dryRun, OmittedTopics: plan.GetOmittedTopics()}
-	for _, t := range plan.GetAffectedTopics() {
-		r.AffectedTopics = append(r.AffectedTopics, affectedTopic{t.GetName(), t.GetSettings()})
-	}
-	if affected := r.affectedText(); affected != "" {
-		w := env.Stdout
-		if format == cli.JSON {
-			w = env.Stderr // whoever confirms the switch needs the list before the result
-		}
-		fmt.Fprint(w, affected)
-	}
+	r := upgradeResult{Previous: plan.GetPreviousFormat(), Format: plan.GetFormat(), DryRun: dryRun}
 	switch {
 	case r.Previous == r.Format:
 		return format.Answer(env.Stdout, r, fmt.Sprintf("==> The cluster already has format %d\n", r.Format))
 	case dryRun:
 		result := fmt.Sprintf("==> The cluster can switch from format %d to format %d; nothing was changed\n", r.Previous, r.Format)
-		return format.Answer(env.Stdout, r, r.nullsText()+result)
+		return format.Answer(env.Stdout, r, result)
 	case !yes:
 		warning := fmt.Sprintf("The switch from format %d to format %d cannot be undone: you can no longer roll back to an older version.\n"+
-			"First upgrade all proxies, mirrors and backup programs. Older ones stop at a topic that Kafka's transactions have used.", r.Previous, r.Format)
-		if err := confirm(env, format, r.nullsText()+warning, "upgrade"); err != nil {
+			"First upgrade all proxies, mirrors and backup programs.", r.Previous, r.Format)
+		if err := confirm(env, format, warning, "upgrade"); err != nil {
 			return err
 		}
 	}

@@ -2,14 +2,16 @@ package main
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
 
-	"github.com/logd-io/logd/internal/replica"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
+	"github.com/logd-io/logd/internal/wire/protocol"
 	"github.com/logd-io/logd/pkg/devcluster"
 )
 
@@ -21,53 +23,38 @@ func TestUpgradeFindsADevCluster(t *testing.T) {
 	require.NoError(t, err)
 	defer func() { require.NoError(t, c.Close()) }()
 	waitClusterReady(t, c)
-	require.Equal(t, result{0, "==> The cluster already has format 5\n", ""}, logd(t, "", "operator", "upgrade", "-data-dir", opt.Dir))
+	require.Equal(t, result{0, "==> The cluster already has format 6\n", ""}, logd(t, "", "operator", "upgrade", "-data-dir", opt.Dir))
 	require.Contains(t, logd(t, "", "operator", "upgrade", "-address", c.Proxy()).stderr, "upgrade -data-dir")
-	require.Regexp(t, `Format\W+5\n`, logd(t, "", "status", "-admin", c.Nodes()[0].Agent().AdminAddr()).stdout)
+	require.Regexp(t, `Format\W+6\n`, logd(t, "", "status", "-admin", c.Nodes()[0].Agent().AdminAddr()).stdout)
 }
 
-// olderLeader is the only node of a cluster of an older release.
-type olderLeader struct {
-	fakeNode
-	canSwitch bool
-	format    atomic.Uint32
-}
-
-func (l *olderLeader) Upgrade(ctx context.Context, req *nodev1.UpgradeRequest) (*nodev1.UpgradeResponse, error) {
-	if !l.canSwitch {
-		return l.fakeNode.Upgrade(ctx, req)
-	}
-	previous := l.format.Load()
-	if !req.GetDryRun() {
-		l.format.Store(3)
-	}
-	return &nodev1.UpgradeResponse{PreviousFormat: previous, Format: 3}, nil
-}
-
-// start serves in format 2, and returns the command line that switches it.
-func (l *olderLeader) start(t *testing.T) []string {
-	l.format.Store(2)
-	l.view = &nodev1.ClusterView{LeaderId: "n1.00000001"}
-	addr := serve(t, func(s *grpc.Server) { nodev1.RegisterNodeServer(s, l) })
-	l.view.Peers = []*nodev1.Peer{{Id: "n1.00000001", RpcAddr: addr, Voter: true}}
+// serveLeader serves the only node of a cluster in that format, and returns the command line that switches it.
+func serveLeader(t *testing.T, leader nodev1.NodeServer, view *nodev1.ClusterView, format uint32) []string {
+	const id = "n1.00000001"
+	addr := serve(t, func(s *grpc.Server) { nodev1.RegisterNodeServer(s, leader) })
+	proto.Merge(view, &nodev1.ClusterView{NodeId: id, LeaderId: id, Ready: true, Format: format, Peers: []*nodev1.Peer{{Id: id, RpcAddr: addr, Voter: true}}})
 	return []string{"operator", "upgrade", "-address", addr}
 }
 
-func TestUpgradeSwitchesAnOlderClusterOnlyWhenConfirmed(t *testing.T) {
-	leader := &olderLeader{canSwitch: true}
-	command := leader.start(t)
-	require.Contains(t, logd(t, "", append(command, "-dry-run")...).stdout, "can switch from format 2 to format 3")
+func TestUpgradeSwitchesOnlyWhenConfirmed(t *testing.T) {
+	leader := newChangingLeader(slices.Repeat([]uint32{protocol.Current}, 6))
+	command := serveLeader(t, leader, leader.view, protocol.Oldest)
+	require.Equal(t, "==> The cluster can switch from format 5 to format 6; nothing was changed\n", logd(t, "", append(command, "-dry-run")...).stdout)
+	require.JSONEq(t, `{"previous_format": 5, "format": 6, "dry_run": true}`, logd(t, "", append(command, "-dry-run", "-format", "json")...).stdout)
 	require.Equal(t, 1, logd(t, "no\n", command...).code)
-	require.EqualValues(t, 2, leader.format.Load())
+	require.False(t, leader.hasSwitched.Load())
 
-	require.Contains(t, logd(t, "upgrade\n", command...).stdout, "switched permanently to format 3")
-	require.EqualValues(t, 3, leader.format.Load())
+	require.Contains(t, logd(t, "upgrade\n", command...).stdout, "switched permanently to format 6")
+	require.True(t, leader.hasSwitched.Load())
 }
 
-func TestUpgradeNamesBothWaysIfTheLeaderCannotSwitch(t *testing.T) {
-	got := logd(t, "", new(olderLeader).start(t)...)
+// The switch to format 5 deletes keys, so it is left to the release that warns of that.
+func TestUpgradeShowsAClusterThatIsTooOldAndLeavesItAlone(t *testing.T) {
+	leader := newChangingLeader([]uint32{5, 5, 5})
+	got := logd(t, "", append(serveLeader(t, leader, leader.view, 4), "-yes")...)
 	require.Equal(t, 1, got.code)
-	require.Regexp(t, "n1.00000001.*to v0.3.0.*or stop all nodes", got.stderr)
+	require.Contains(t, got.stderr, protocol.TooOld("node n1.00000001").Error()+"; the cluster has format 4")
+	require.False(t, leader.hasSwitched.Load())
 }
 
 // changingLeader reports the next of its formats in each call, as if another version took over between the calls.
@@ -77,15 +64,24 @@ type changingLeader struct {
 	hasSwitched atomic.Bool
 }
 
+func newChangingLeader(formats []uint32) *changingLeader {
+	l := &changingLeader{fakeNode: fakeNode{view: new(nodev1.ClusterView)}, formats: make(chan uint32, len(formats))}
+	for _, format := range formats {
+		l.formats <- format
+	}
+	close(l.formats)
+	return l
+}
+
 func (l *changingLeader) Upgrade(_ context.Context, req *nodev1.UpgradeRequest) (*nodev1.UpgradeResponse, error) {
 	if !req.GetDryRun() {
 		l.hasSwitched.Store(true)
 	}
-	return &nodev1.UpgradeResponse{PreviousFormat: replica.OldestFormat, Format: <-l.formats}, nil
+	return &nodev1.UpgradeResponse{PreviousFormat: protocol.Oldest, Format: <-l.formats}, nil
 }
 
 func TestUpgradeSwitchesOnlyToThePlannedFormat(t *testing.T) {
-	const newest = replica.Format
+	const newest = protocol.Current
 	for name, c := range map[string]struct {
 		formats     []uint32 // at the plan, after the confirmation, and at the switch
 		want        string
@@ -97,47 +93,12 @@ func TestUpgradeSwitchesOnlyToThePlannedFormat(t *testing.T) {
 		"an old leader at the last moment":      {formats: []uint32{newest, newest, newest - 1}, want: "run this command again", hasSwitched: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			leader := &changingLeader{formats: make(chan uint32, len(c.formats))}
-			for _, format := range c.formats {
-				leader.formats <- format
-			}
-			close(leader.formats)
-			leader.view = &nodev1.ClusterView{LeaderId: "n1.00000001"}
-			addr := serve(t, func(s *grpc.Server) { nodev1.RegisterNodeServer(s, leader) })
-			leader.view.Peers = []*nodev1.Peer{{Id: "n1.00000001", RpcAddr: addr, Voter: true}}
-
-			got := logd(t, "", "operator", "upgrade", "-address", addr, "-yes")
+			leader := newChangingLeader(c.formats)
+			got := logd(t, "", append(serveLeader(t, leader, leader.view, protocol.Oldest), "-yes")...)
 			require.Equal(t, 1, got.code)
 			require.Empty(t, got.stdout)
 			require.Contains(t, got.stderr, c.want)
 			require.Equal(t, c.hasSwitched, leader.hasSwitched.Load())
 		})
 	}
-}
-
-// guardedLeader has topics with settings that begin to apply.
-type guardedLeader struct{ fakeNode }
-
-func (*guardedLeader) Upgrade(context.Context, *nodev1.UpgradeRequest) (*nodev1.UpgradeResponse, error) {
-	return &nodev1.UpgradeResponse{
-		PreviousFormat: replica.Format - 1, Format: replica.Format, OmittedTopics: 2,
-		AffectedTopics: []*nodev1.UpgradeResponse_Topic{{Name: "orders", Settings: []string{"max.message.bytes=1000"}}},
-	}, nil
-}
-
-func TestUpgradeFirstNamesTheSettingsThatBeginToApply(t *testing.T) {
-	leader := new(guardedLeader)
-	leader.view = &nodev1.ClusterView{LeaderId: "n1.00000001"}
-	addr := serve(t, func(s *grpc.Server) { nodev1.RegisterNodeServer(s, leader) })
-	leader.view.Peers = []*nodev1.Peer{{Id: "n1.00000001", RpcAddr: addr, Voter: true}}
-	upgrade := func(stdin string, flags ...string) string {
-		return logd(t, stdin, append([]string{"operator", "upgrade", "-address", addr}, flags...)...).stdout
-	}
-	const list = `(?s)  orders: max.message.bytes=1000\n  and those of 2 more topics\n.*`
-	const nulls = `deletes each key whose newest value is null.*`
-	require.Regexp(t, list+nulls+"nothing was changed", upgrade("", "-dry-run"))
-	require.Regexp(t, list+nulls+"Type upgrade", upgrade("no\n"))
-	require.Regexp(t, list+"has switched", upgrade("", "-yes"))
-	require.JSONEq(t, `{"previous_format": 4, "format": 5, "dry_run": true, "omitted_topics": 2,
-		"affected_topics": [{"name": "orders", "settings": ["max.message.bytes=1000"]}]}`, upgrade("", "-dry-run", "-format", "json"))
 }

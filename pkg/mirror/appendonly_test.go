@@ -41,3 +41,30 @@ func TestACopyCannotBecomeAppendOnlyByItself(t *testing.T) {
 	require.ErrorContains(t, err, "mirror")
 	require.False(t, must(topiclist.Find(ctx, logv1.NewTopicsClient(b.Conn()), "audit")).GetAppendOnly())
 }
+
+func (s *site) setAppendOnly(topic string, isSet bool) {
+	s.t.Helper()
+	_, err := logv1.NewTopicsClient(s.Conn()).SetTopic(s.t.Context(), &logv1.SetTopicRequest{Topic: topic, AppendOnly: &isSet})
+	require.NoError(s.t, err)
+}
+
+func TestACopyIsAppendOnlyFromTheSourcesOffset(t *testing.T) {
+	ctx, a, b := twoSites(t)
+	a.produce("audit", 2)
+	a.setAppendOnly("audit", true)
+	a.produce("audit", 1)
+	mirrorOnce(a, b)
+	require.EqualValues(t, 2, b.copyOf("audit").GetAppendOnlyFrom())
+
+	// No survey sees the topic without its property.
+	a.setAppendOnly("audit", false)
+	a.produce("audit", 1)
+	a.setAppendOnly("audit", true)
+	mirrorOnce(a, b)
+	require.EqualValues(t, 4, b.copyOf("audit").GetAppendOnlyFrom())
+	require.NoError(t, checkEqual(a, b, "audit"), "the target keeps writers and salts")
+
+	forcePromote(a, b)
+	_, err := logv1.NewTopicsClient(b.Conn()).DeleteTopic(ctx, &logv1.DeleteTopicRequest{Topic: "audit"})
+	require.ErrorContains(t, err, "append-only")
+}

@@ -3,19 +3,18 @@ package mirror
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"slices"
-	"strings"
+	"net"
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/status"
 
-	"github.com/logd-io/logd/internal/base/net/linger"
-	"github.com/logd-io/logd/internal/base/wait"
-	"github.com/logd-io/logd/internal/clients/tunnel"
+	"github.com/logd-io/logd/internal/clients/leaderconn"
+	"github.com/logd-io/logd/internal/clients/mirrorcall"
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
+	"github.com/logd-io/logd/internal/wire/protocol"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"
 	"github.com/logd-io/logd/pkg/tlsconf"
@@ -26,12 +25,9 @@ const (
 	// one page of it.
 	probeTimeout = 5 * time.Second
 	callTimeout  = 30 * time.Second
-	// minRetryPause is the first pause between two attempts. It doubles up to maxRetryPause.
+	// minRetryPause is the first pause between two sessions. It doubles up to maxRetryPause.
 	minRetryPause = 10 * time.Millisecond
-	maxRetryPause = 500 * time.Millisecond
-	// maxMessageBytes bounds a received message. It exceeds the description of any cluster whose nodes send
-	// no pages.
-	maxMessageBytes = 16 << 20
+	maxRetryPause = 2 * time.Second
 	// maxChangeItems bounds the topics or consumers of one change, and maxChangeBytes the consumers' size.
 	maxChangeItems = 2000
 	maxChangeBytes = 256 << 10
@@ -44,100 +40,63 @@ type cluster struct {
 	tls           *tlsconf.Source
 	leaderTimeout time.Duration // how long a call looks for a leader
 	pageBytes     int           // 0 outside tests
+	dialer        func(ctx context.Context, address string) (net.Conn, error)
+	opts          []grpc.DialOption // nil outside tests
 
-	id      string   // the cluster's uuid; empty until its first response
-	learned []string // addresses of the nodes, as the cluster reports them
-	format  uint32   // as of its last response
-	turn    int
-	conn    *client.Client // nil: the next call connects
-	address string         // the address that conn connects to
-	entry   string         // the last address that was tried without a hint; its node can relay to the leader
-
-	lacksPages bool   // the node that last described its topics is too old for pages
-	extend     func() // restarts the timeout of the running attempt
+	id      string             // the cluster's uuid; empty until its first response
+	conn    *leaderconn.Client // nil: the next call connects
+	address string             // that of the last attempt
+	extend  func()             // restarts the timeout of the running attempt
 }
 
-// call runs the given function against the leader, and limits each attempt to timeout. It tries every known address
-// before it gives up.
+// call runs an idempotent function against the leader, and limits each attempt to timeout.
 func (c *cluster) call(ctx context.Context, timeout time.Duration, do func(context.Context, nodev1.MirrorClient) error) error {
-	addresses := slices.Concat(c.configured, slices.DeleteFunc(slices.Clone(c.learned), func(a string) bool { return slices.Contains(c.configured, a) }))
-	if len(addresses) == 0 {
+	if err := c.connect(); err != nil {
+		return err
+	}
+	return c.conn.Retry(ctx, canRetry, func(ctx context.Context) error { return c.try(ctx, timeout, do) })
+}
+
+// canRetry leaves an overload to the next session, so that the status shows it at once. After a failure of TLS, another node may
+// have a valid certificate.
+func canRetry(err error) bool {
+	return apierr.CanRetryIdempotent(err) && apierr.ReasonOf(err) != apierr.ReasonOverloaded || apierr.Unreached(err)
+}
+
+func (c *cluster) connect() (err error) {
+	switch {
+	case c.conn != nil:
+		return nil
+	case len(c.configured) == 0:
 		return fmt.Errorf("no address of the %s is given", c.role)
 	}
-	began := time.Now()
-	lastTurn := c.turn + len(addresses)
-	var hint apierr.NotLeader
-	backoff := wait.Backoff{Min: minRetryPause, Max: maxRetryPause}
-	for {
-		hinted := hint.Address != ""
-		var err error
-		switch {
-		case c.conn != nil:
-		case hinted:
-			c.address = hint.Address
-			c.conn, err = tunnel.Route{NodeID: hint.Leader, Address: hint.Address, Entry: c.entry, Timeout: timeout / 5 * 4, NewClient: c.newClient}.Dial()
-		default:
-			c.address = addresses[c.turn%len(addresses)]
-			c.entry = c.address
-			c.turn++
-			c.conn, err = c.newClient(c.address)
-		}
-		if err == nil {
-			err = c.try(ctx, timeout, do)
-		}
-		if err == nil || !canRetryElsewhere(err) {
-			return err
-		}
-		c.close()
-		hint = apierr.NotLeader{}
-		// Follow one hint at a time. Two nodes that name each other would cause a loop without a pause.
-		if info, _ := apierr.From(err); !hinted {
-			hint, _ = errors.AsType[apierr.NotLeader](info.Err())
-		}
-		if hint.Address != "" {
-			continue
-		}
-		// Silent addresses can use up the timeout, so each address gets its turn first.
-		if time.Since(began) > c.leaderTimeout && c.turn >= lastTurn {
-			return err
-		}
-		if wait.Sleep(ctx, backoff.Next()) != nil {
-			return err
-		}
-	}
+	c.conn, err = leaderconn.Dial(leaderconn.Config{
+		Addresses: c.configured, Timeout: c.leaderTimeout, ConnectTimeout: probeTimeout / 5 * 4, NewClient: c.newClient, Dialer: c.dialer,
+	}, c.opts...)
+	return err
 }
 
 // newClient returns a client that connects straight to address.
 func (c *cluster) newClient(address string, opts ...grpc.DialOption) (*client.Client, error) {
-	own := []grpc.DialOption{grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessageBytes)), grpc.WithContextDialer(linger.Dial)}
-	return client.Dial(address, c.tls.Client(tlsconf.ALPNgRPC, tlsconf.RoleStorage, ""), append(own, opts...)...)
+	opts = append([]grpc.DialOption{grpc.WithContextDialer(c.dialer)}, opts...)
+	return client.Dial(address, c.tls.Client(tlsconf.ALPNgRPC, tlsconf.RoleStorage, ""), opts...)
 }
 
-// try is one attempt of call, on c.conn.
+// try is one attempt of call.
 func (c *cluster) try(ctx context.Context, timeout time.Duration, do func(context.Context, nodev1.MirrorClient) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	timer := time.AfterFunc(timeout, func() { cancel(context.DeadlineExceeded) })
 	defer timer.Stop()
 	c.extend = func() { timer.Reset(timeout) }
+	c.address = c.conn.Address()
 	switch err := do(ctx, nodev1.NewMirrorClient(c.conn.Conn())); {
-	case err != nil && strings.Contains(err.Error(), "unknown service"):
-		return fmt.Errorf("%s %s: the node's version does not support mirroring; upgrade it: %w", c.role, c.address, err)
+	case status.Code(err).String() == "Unimplemented":
+		return protocol.TooOld(c.role + " " + c.address)
 	case err != nil:
 		return fmt.Errorf("%s %s: %w", c.role, c.address, cmp.Or(context.Cause(ctx), err))
 	}
 	return nil
-}
-
-// canRetryElsewhere reports whether another node may handle a call that failed with err.
-func canRetryElsewhere(err error) bool {
-	switch info, _ := apierr.From(err); info.Reason {
-	case "": // an error of the transport, or from an older version
-		return !errors.As(info.Err(), new(apierr.PermissionDenied))
-	case apierr.ReasonNotLeader, apierr.ReasonDraining, apierr.ReasonOutcomeUnknown, apierr.ReasonNotSent, apierr.ReasonBehind:
-		return true
-	}
-	return false
 }
 
 func (c *cluster) close() {
@@ -154,14 +113,12 @@ func (c *cluster) probe(ctx context.Context) (*nodev1.Description, error) {
 
 // describe returns the cluster's description, with the topics that match the request's patterns.
 func (c *cluster) describe(ctx context.Context, req *nodev1.DescribeRequest) (d *nodev1.Description, err error) {
-	req.QueueDetail = cmp.Or(req.GetQueueDetail(), nodev1.QueueDetail_QUEUE_DETAIL_HEADS)
-	req.Format = cmp.Or(req.GetFormat(), entry.NewestFormat)
 	timeout := callTimeout
 	if len(req.GetPatterns()) == 0 {
 		timeout = probeTimeout
 	}
 	err = c.call(ctx, timeout, func(ctx context.Context, leader nodev1.MirrorClient) (err error) {
-		d, err = c.describeAt(ctx, leader, req)
+		d, err = mirrorcall.Pager{PageBytes: c.pageBytes, OnPage: c.extend}.Describe(ctx, leader, req)
 		return err
 	})
 	if err != nil {
@@ -172,9 +129,13 @@ func (c *cluster) describe(ctx context.Context, req *nodev1.DescribeRequest) (d 
 		// Topic ids and offsets mean other records in another cluster.
 		return nil, refusedf("the %s was cluster %s, but %s belongs to cluster %s", c.role, c.id, c.address, d.GetClusterId())
 	}
-	c.learned = d.GetAddresses()
-	c.format = d.GetFormat()
+	c.conn.Remember(d.GetAddresses())
 	return d, nil
+}
+
+// read opens a stream of records at the node that has just described its topics.
+func (c *cluster) read(ctx context.Context, req *nodev1.ReadRequest) (nodev1.Mirror_ReadPagesClient, error) {
+	return mirrorcall.Pager{PageBytes: c.pageBytes}.Read(ctx, nodev1.NewMirrorClient(c.conn.Conn()), req)
 }
 
 // change commits a change. If the cluster refuses the change or one of its items, refusal is the reason.

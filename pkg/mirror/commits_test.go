@@ -6,7 +6,6 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 )
 
@@ -25,13 +24,6 @@ func TestACopyHasTheCommitsOfKafkaGroups(t *testing.T) {
 	a.produce("in", 2)
 	require.Empty(t, commit(a, "g", "first"))
 	require.Empty(t, commit(a, "g #2", "first"))
-
-	old := newMirror(a, b)
-	seeInFormat(&old.target, entry.FormatTables)
-	require.NoError(t, old.run(ctx, &task{isCatchUp: true}))
-	require.Equal(t, []string{`topic "in": its copy lacks cursor "g:20:232", whose name needs format 4: ` + upgradeAdvice}, old.Last().Problems)
-	requireCopied("g", 2, "")
-	requireCopied("g #2", -1, "")
 
 	for _, metadata := range []string{"first", "second"} {
 		require.Empty(t, commit(a, "g", metadata))

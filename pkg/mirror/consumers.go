@@ -19,11 +19,8 @@ import (
 // created or updated while their dead-letter topic is stopped.
 func (s *session) copyConsumers(ctx context.Context) error {
 	// The awaited consumers may have finished records that the source has lost.
-	if due := s.awaited; due != nil && (s.current.isBehind(due) || due.hasJobs() != s.current.hasJobs()) {
+	if s.awaited != nil && s.current.isBehind(s.awaited) {
 		s.awaited = nil
-	}
-	if !s.current.hasJobs() {
-		return s.copyLegacyConsumers(ctx)
 	}
 	return s.syncConsumers(ctx)
 }
@@ -34,7 +31,7 @@ func (s *session) changesOf(due *comparison) (all []entry.CopiedConsumer, _ erro
 		if !s.current.isFlowing(t) {
 			continue
 		}
-		changes, err := consumerChanges(t, s.current.find(t.GetName()).target, s.current.storesExtensions())
+		changes, err := consumerChanges(t, s.current.find(t.GetName()).target)
 		if err != nil {
 			return nil, err
 		}
@@ -90,7 +87,7 @@ func isCopied(d *nodev1.Description, flowing map[uint64]*pair) bool {
 }
 
 // consumerChanges returns the changes that give a copy the consumers of its origin.
-func consumerChanges(origin, copied *nodev1.MirrorTopic, storesExtensions bool) (changes []entry.CopiedConsumer, _ error) {
+func consumerChanges(origin, copied *nodev1.MirrorTopic) (changes []entry.CopiedConsumer, _ error) {
 	hasSameRows := slices.EqualFunc(origin.GetConsumers(), copied.GetConsumers(), bytes.Equal) &&
 		maps.Equal(origin.GetCursorCleans(), copied.GetCursorCleans()) &&
 		maps.EqualFunc(origin.GetCursorCommits(), copied.GetCursorCommits(), bytes.Equal)
@@ -104,15 +101,12 @@ func consumerChanges(origin, copied *nodev1.MirrorTopic, storesExtensions bool) 
 	}
 	// The source's stop concerns its own origin. In the target, it would stop a correct copy.
 	delete(want, stopOf(origin))
-	if !storesExtensions {
-		fitConsumers(want)
-	}
 	got, err := decodeConsumers(copied)
 	for name := range got {
 		if want[name] == nil {
 			p := entry.Progress{Consumer: name}
 			if name.Queue {
-				p.QueueConfig = record.DefaultQueueConfig() // valid in every format
+				p.QueueConfig = record.DefaultQueueConfig()
 			}
 			changes = append(changes, entry.CopiedConsumer{SourceID: origin.GetId(), Remove: true, Progress: p})
 		}
@@ -194,7 +188,6 @@ type consumer struct {
 
 func decodeConsumers(t *nodev1.MirrorTopic) (map[record.Consumer]*consumer, error) {
 	all := make(map[record.Consumer]*consumer, len(t.GetConsumers()))
-	whole := slices.Clip(t.GetConsumers())
 	unreadable := func() error {
 		return fmt.Errorf("topic %q has a cursor or a queue that this version cannot read", t.GetName())
 	}
@@ -207,11 +200,8 @@ func decodeConsumers(t *nodev1.MirrorTopic) (map[record.Consumer]*consumer, erro
 			k.Open = []entry.Open{{Offset: first}}
 		}
 		all[k.Consumer] = &consumer{k.Progress, true}
-		if len(q.GetProgress()) > 0 {
-			whole = append(whole, q.GetProgress())
-		}
 	}
-	for _, encoded := range whole {
+	for _, encoded := range t.GetConsumers() {
 		f := entry.Fields{Rest: encoded}
 		p := f.Progress()
 		if !f.IsDone() || p.Check() != nil {

@@ -35,8 +35,8 @@ func (p *pair) gapRule() nodev1.GapRule {
 }
 
 // skipping returns the binding with which a copy skips its gap. If the source has pinned records, it begins a fill.
-func (c *comparison) skipping(p *pair) entry.Binding {
-	b := c.binding(p)
+func (p *pair) skipping() entry.Binding {
+	b := p.binding()
 	b.First = record.Offset(oldestOf(p.source))
 	if p.source.FirstPin != nil {
 		b.Lowest = record.Offset(p.source.GetLowest())
@@ -60,7 +60,7 @@ func (s *session) followFloors(ctx context.Context) error {
 		if !p.mustSkip || !p.isFlowing() {
 			continue
 		}
-		b := s.current.skipping(p)
+		b := p.skipping()
 		if first := uint64(b.First); first > p.next {
 			s.warnOfSkip(p.name, p.next, first)
 			p.next = first
@@ -84,7 +84,7 @@ func (s *session) appendLateStart(bindings []entry.Binding, b *nodev1.MirrorBatc
 		return bindings
 	}
 	s.warnOfSkip(p.name, asked, b.GetFirstOffset())
-	late := s.current.binding(p)
+	late := p.binding()
 	late.First = record.Offset(b.GetFirstOffset())
 	late.Keys = entry.SourceKeys{} // the stream keeps its clean offset
 	return append(bindings, late)

@@ -80,9 +80,7 @@ func changeOnce(a, b *site) bool {
 		if copied, ok := req.(*nodev1.CopyRequest); ok {
 			copied.Batches = copied.Batches[:1]
 		}
-		if method != nodev1.Mirror_Describe_FullMethodName {
-			defer kill()
-		}
+		defer kill()
 		return invoke(ctx, method, req, resp, c, opts...)
 	}))
 	_ = m.run(ctx, &task{isCatchUp: true})
@@ -195,28 +193,12 @@ func TestAPromotionNamesPinnedJobsThatTheCopyLeftOut(t *testing.T) {
 	require.ErrorContains(t, err, "has not finished the offsets below 5")
 }
 
-func TestOlderVersionsLoseNoSettingSilently(t *testing.T) {
+func TestACopyHasItsSize(t *testing.T) {
 	ctx, a, b := twoSites(t)
 	a.keepUnfinished(0)
 	must(a.Topic("sized").CreateWith(ctx, client.TopicSettings{RetainSize: new(uint64(1 << 30))}))
 	a.produce("in", 1)
 	a.produce("sized", 1)
-	m := newFormat2Mirror(a, b)
-	require.NoError(t, m.run(ctx, &task{isCatchUp: true}))
-	require.Equal(t, []string{
-		`topic "in": keep_unfinished needs format 3: ` + upgradeAdvice,
-		`topic "sized": its copy lacks retain_size, which needs format 3: ` + upgradeAdvice,
-	}, m.Last().Problems)
-	require.NoError(t, checkEqual(a, b, "sized"))
-	require.Zero(t, b.copyOf("sized").GetRetainBytes())
-
-	released := nodev1.NewMirrorClient(a.Conn())
-	d := must(released.Describe(ctx, &nodev1.DescribeRequest{Patterns: []string{"default"}}))
-	_, err := released.Describe(ctx, &nodev1.DescribeRequest{Patterns: []string{"sized"}})
-	require.ErrorContains(t, err, "this version of logd mirror cannot copy")
-	_, err = must(released.Read(ctx, &nodev1.ReadRequest{ClusterId: d.GetClusterId(), Patterns: []string{"in"}})).Recv()
-	require.ErrorContains(t, err, "would delete its unfinished jobs")
-
 	require.Empty(t, mirrorOnce(a, b).Problems)
 	require.NoError(t, checkEqual(a, b, "in"))
 	require.EqualValues(t, 1<<30, b.copyOf("sized").GetRetainBytes())

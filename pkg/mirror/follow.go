@@ -63,7 +63,7 @@ func (m *Mirror) Follow(ctx context.Context) error {
 
 // run runs one session after the other. A catch-up task gives up if its sessions copy nothing within the timeout.
 func (m *Mirror) run(ctx context.Context, t *task) error {
-	backoff := wait.Backoff{Min: minRetryPause, Max: 4 * maxRetryPause}
+	backoff := wait.Backoff{Min: minRetryPause, Max: maxRetryPause}
 	lastProgress := time.Now()
 	for {
 		before := m.records.Load()
@@ -166,12 +166,11 @@ func (s *session) pause() time.Duration {
 }
 
 // openStream opens a stream of the flowing topics' records from the node that has just described the source.
-func (s *session) openStream(ctx context.Context) (nodev1.Mirror_ReadClient, error) {
+func (s *session) openStream(ctx context.Context) (nodev1.Mirror_ReadPagesClient, error) {
 	d := s.current.source
 	s.read = &nodev1.ReadRequest{
 		ClusterId: d.GetClusterId(), Position: d.GetPosition(), NextTopicId: d.GetNextTopicId(),
-		Patterns: s.current.link.GetPatterns(), Offsets: map[uint64]uint64{}, WithJobs: s.current.hasJobs(),
-		Format: storableFormat(s.current.target),
+		Patterns: s.current.link.GetPatterns(), Offsets: map[uint64]uint64{},
 	}
 	for _, p := range s.current.pairs {
 		if p.isFlowing() {
@@ -201,7 +200,7 @@ func (s *session) isStreamCurrent() bool {
 			return false
 		}
 	}
-	return slices.Equal(s.read.GetPatterns(), s.current.link.GetPatterns()) && s.read.GetWithJobs() == s.current.hasJobs()
+	return slices.Equal(s.read.GetPatterns(), s.current.link.GetPatterns())
 }
 
 // write copies the records of resp, and of some already buffered messages, to the target.
@@ -214,16 +213,16 @@ func (s *session) write(ctx context.Context, resp *nodev1.ReadResponse, more inb
 			return errReplan // the next survey binds the change
 		}
 		for _, t := range resp.GetTopics() {
-			b := s.current.binding(&pair{name: t.GetName(), source: t})
+			b := (&pair{name: t.GetName(), source: t}).binding()
 			switch p := s.current.find(t.GetName()); {
 			case s.current.isFlowing(t) && p.knows(t.GetCompaction()): // a survey has bound it
 				continue
 			case s.current.isFlowing(t): // the retention period in the stream may be outdated
-				b = s.current.binding(p)
+				b = p.binding()
 			case p != nil && p.target.GetWritten(): // a restored source may use the id of the old copy again
 				return errReplan
 			}
-			b.Keys = s.current.keysOf(t)
+			b.Keys = keysOf(t)
 			bindings = append(bindings, b)
 		}
 		for _, b := range resp.GetBatches() {
@@ -270,8 +269,6 @@ func (s *session) copy(ctx context.Context, batches []*nodev1.MirrorBatch) error
 	}
 	req := &nodev1.CopyRequest{Source: s.source.id, Batches: batches}
 	for _, b := range batches {
-		s.current.fitTombstones(b)
-		s.current.fitDone(b)
 		if clean := s.read.GetCleans()[b.GetTopicId()]; clean != 0 {
 			put(&req.Cleans, b.GetTopicId(), clean)
 		}
@@ -291,4 +288,11 @@ func (s *session) copy(ctx context.Context, batches []*nodev1.MirrorBatch) error
 		}
 	}
 	return nil
+}
+
+func put[K, V comparable](m *map[K]V, key K, value V) {
+	if *m == nil {
+		*m = map[K]V{}
+	}
+	(*m)[key] = value
 }

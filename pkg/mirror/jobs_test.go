@@ -14,7 +14,6 @@ import (
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
-	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
 func must[T any](v T, err error) T {
@@ -43,10 +42,10 @@ func (s *site) requireDeliveries(want ...uint64) {
 	require.Equal(s.t, want, got)
 }
 
-// state returns the site's description, with the queue and all of its jobs, but no settled letters.
+// state returns the site's description, with the queue and all of its jobs.
 func (s *site) state() (d *nodev1.Description, queue entry.CopiedConsumer, table *jobs.Table) {
-	req := &nodev1.DescribeRequest{Patterns: []string{"*"}, QueueDetail: nodev1.QueueDetail_QUEUE_DETAIL_PAGES, Format: entry.FormatTables}
-	d, table = must(nodev1.NewMirrorClient(s.Conn()).Describe(s.t.Context(), req)), jobs.New(0)
+	req := &nodev1.DescribeRequest{Patterns: []string{"*"}, QueueDetail: nodev1.QueueDetail_QUEUE_DETAIL_PAGES}
+	d, table = must(s.describe(req)), jobs.New(0)
 	for _, t := range d.GetTopics() {
 		for _, change := range t.GetChanges() {
 			queue = must(entry.DecodeCopiedConsumer(change))
@@ -66,7 +65,7 @@ func requireEqualQueues(a, b *site) {
 // redial connects c with further options.
 func redial(c *cluster, opts ...grpc.DialOption) {
 	c.close()
-	c.conn = must(client.Dial(c.configured[0], c.tls.Client(tlsconf.ALPNgRPC, tlsconf.RoleStorage, ""), opts...))
+	c.opts = opts
 }
 
 // copyOnlyRecords copies the records that the function appends, but no snapshot after them.
@@ -151,7 +150,7 @@ func TestADoneDoesNotReachALaterTopicOfItsName(t *testing.T) {
 	must(a.Topic("in").Create(ctx, 0))
 	a.produce("in", 1)
 	d, _, _ := a.state()
-	stream := must(nodev1.NewMirrorClient(a.Conn()).Read(ctx, &nodev1.ReadRequest{ClusterId: d.GetClusterId(), Position: 1, Patterns: []string{"*"}, WithJobs: true}))
+	stream := must(a.read(&nodev1.ReadRequest{ClusterId: d.GetClusterId(), Position: 1, Patterns: []string{"*"}}))
 	output := must(stream.Recv()).GetBatches()[0]
 	require.NotEmpty(t, output.GetDone())
 	require.Zero(t, output.GetInputTopicId())
@@ -178,4 +177,34 @@ func TestAnOvertakenMirrorStandsByAndTakesOverLater(t *testing.T) {
 	background(t, func(ctx context.Context) error { return slow.run(ctx, slow.session.task) })
 	awaitEqual(a, b, "in")
 	require.Empty(t, must(newMirror(a, b).Promote(ctx, "", false)).MayRepeat)
+}
+
+// The snapshot of a queue can be older than its copied records. A promotion would then repeat their ticks.
+func TestACopiedPeriodicJobAdvancesItsSchedule(t *testing.T) {
+	ctx, a, b := twoSites(t)
+	a.produce("in", 1)
+	a.receive(1)
+	must(a.queue().Set(ctx, &logv1.QueueSettings{Cron: new("@every 1s"), Paused: new(true)}))
+	mirrorOnce(a, b)
+	_, before, _ := b.state()
+	copyOnlyRecords(a, b, func() {
+		must(a.queue().Set(ctx, &logv1.QueueSettings{Paused: new(false)}))
+		require.Eventually(t, func() bool { return len(must(a.records("in"))) > 1 }, testTimeout, 20*time.Millisecond)
+		must(a.queue().Set(ctx, &logv1.QueueSettings{Paused: new(true)}))
+	})
+	_, source, _ := a.state()
+	_, copied, _ := b.state()
+	require.Greater(t, source.LastTick, before.LastTick)
+	require.Equal(t, source.LastTick, copied.LastTick)
+}
+
+func TestACopiedQueueHasItsRate(t *testing.T) {
+	ctx, a, b := twoSites(t)
+	a.produce("in", 2)
+	a.output(a.receive(1)[0].GetReceipt())
+	must(a.queue().Set(ctx, &logv1.QueueSettings{RateLimit: new(uint32(50)), RateBurst: new(uint32(2))}))
+	require.Empty(t, mirrorOnce(a, b).Problems)
+	_, queue, _ := b.state()
+	require.EqualValues(t, 50, queue.RateLimit)
+	require.EqualValues(t, 2, queue.RateBurst)
 }

@@ -8,25 +8,17 @@ import (
 
 // This file has the rules for topics with keys. DESIGN.md has the reasons.
 
-// keysOf returns those of a topic's offsets that the target can store.
-func (c *comparison) keysOf(t *nodev1.MirrorTopic) entry.SourceKeys {
+// keysOf returns the offsets of a topic's compaction.
+func keysOf(t *nodev1.MirrorTopic) entry.SourceKeys {
 	k := t.GetCompaction()
-	keys := entry.SourceKeys{
+	return entry.SourceKeys{
 		Clean: record.Offset(k.GetClean()), Horizon: record.Offset(k.GetHorizon()), Through: record.Offset(k.GetThrough()),
-		DoubtfulBefore: record.Offset(k.GetDoubtfulBefore()),
+		DoubtfulBefore: record.Offset(max(k.GetDoubtfulBefore(), t.GetDoubtfulBefore())), RevivedBefore: record.Offset(t.GetRevivedBefore()),
 	}
-	if c.target.GetFormat() >= entry.Format5 {
-		keys.DoubtfulBefore = max(keys.DoubtfulBefore, record.Offset(t.GetDoubtfulBefore()))
-		keys.RevivedBefore = record.Offset(t.GetRevivedBefore())
-	}
-	return keys
 }
 
-// tombstonesOf returns the offsets for the tombstones of format 5. They are zero if the target cannot store them.
-func (c *comparison) tombstonesOf(t *nodev1.MirrorTopic) entry.SourceTombstones {
-	if c.target.GetFormat() < entry.Format5 {
-		return entry.SourceTombstones{}
-	}
+// tombstonesOf returns the offsets that say which of a topic's records are tombstones.
+func tombstonesOf(t *nodev1.MirrorTopic) entry.SourceTombstones {
 	k := t.GetCompaction()
 	return entry.SourceTombstones{
 		NullsEnd: record.Offset(k.GetNullsEnd()), MinHorizon: record.Offset(k.GetMinHorizon()), ErasedEnd: record.Offset(k.GetErasedEnd()),
@@ -34,9 +26,9 @@ func (c *comparison) tombstonesOf(t *nodev1.MirrorTopic) entry.SourceTombstones 
 }
 
 // hasOutdatedTombstones reports whether a binding would change the copy's tombstones. It takes no offset beyond its records.
-func (c *comparison) hasOutdatedTombstones(p *pair) bool {
-	source := c.tombstonesOf(p.source)
-	target := c.tombstonesOf(p.target)
+func (p *pair) hasOutdatedTombstones() bool {
+	source := tombstonesOf(p.source)
+	target := tombstonesOf(p.target)
 	next := record.Offset(p.target.GetNext())
 	lacksErasure := target.ErasedEnd < source.ErasedEnd && source.ErasedEnd <= next
 	return lacksErasure || target.NullsEnd < min(source.NullsEnd, next) || target.MinHorizon < source.MinHorizon
@@ -52,9 +44,9 @@ func (p *pair) clean() uint64 {
 }
 
 // hasOutdatedKeys reports whether the target must learn of a compaction or of doubtful records in the source.
-func (c *comparison) hasOutdatedKeys(p *pair) bool {
-	source := c.keysOf(p.source)
-	target := c.keysOf(p.target)
+func (p *pair) hasOutdatedKeys() bool {
+	source := keysOf(p.source)
+	target := keysOf(p.target)
 	lacksDoubt := source.DoubtfulBefore > target.DoubtfulBefore || source.RevivedBefore > target.RevivedBefore
 	return lacksDoubt || p.clean() != p.target.GetOrigin().GetClean() || p.lacksHorizon(p.source.GetCompaction())
 }

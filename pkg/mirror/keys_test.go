@@ -201,7 +201,6 @@ func TestASkippedCopyStartsWithTheSourcesCleanOffset(t *testing.T) {
 	must(newMirror(a, b).Skip(ctx, []string{"k"}, confirmSkip))
 	require.NoError(t, checkEqual(a, b, "k"))
 	b.requireDeleted("k", "x")
-	require.Equal(t, Refused, topicOf(must(newFormat2Mirror(a, b).Status(ctx, "")), "k").State)
 }
 
 func TestACopyRemovesATombstoneThatExpiredInItsSourceFirst(t *testing.T) {

@@ -9,7 +9,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/largetest"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
@@ -21,7 +20,7 @@ func (s *site) produceLarge(topic string, size int) {
 
 // The dead letter is larger than any record that a client can write, and travels with its done.
 func TestAMirrorCopiesTheLargestRecordAndItsDeadLetter(t *testing.T) {
-	ctx, a, b := twoSites(t)
+	_, a, b := twoSites(t)
 	a.produce("in", 1)
 	a.produceLarge("in", largetest.MaxValue)
 	a.produce("in", 1)
@@ -31,38 +30,12 @@ func TestAMirrorCopiesTheLargestRecordAndItsDeadLetter(t *testing.T) {
 
 	require.Empty(t, mirrorOnce(a, b).Problems)
 	require.NoError(t, checkEqual(a, b, "in", "in.dead"))
-	source := must(nodev1.NewMirrorClient(a.Conn()).Describe(ctx, &nodev1.DescribeRequest{
-		Patterns: []string{"in"}, Format: entry.Format5, QueueDetail: nodev1.QueueDetail_QUEUE_DETAIL_HEADS,
-	}))
+	source := must(a.describe(&nodev1.DescribeRequest{Patterns: []string{"in"}}))
 	require.Len(t, source.GetTopics(), 2)
 	for _, topic := range source.GetTopics() {
 		require.Greater(t, int(topic.GetLargestPart()), largetest.MaxValue)
 		require.Equal(t, topic.GetLargestPart(), b.copyOf(topic.GetName()).GetLargestPart())
 	}
-}
-
-func TestALargeRecordStopsOnlyItsTopicForATargetInFormat4(t *testing.T) {
-	ctx, a, b := twoSites(t)
-	a.produce("files", 1)
-	a.produce("plain", 1)
-	m := newMirror(a, b)
-	seeInFormat(&m.target, entry.FormatExtended)
-	stop, _ := background(t, m.Follow)
-	awaitEqual(a, b, "files", "plain")
-	a.produceLarge("files", 1<<20)
-	a.produce("plain", 1)
-	awaitEqual(a, b, "plain")
-	awaitState(t, m, "files", Refused)
-	require.NoError(t, stop())
-	require.Contains(t, m.Last().Problems, `topic "files": a record above 1 MiB needs format 5: `+upgradeAdvice)
-	require.Len(t, must(b.records("files")), 1)
-
-	released := &nodev1.ReadRequest{ClusterId: m.source.id, Patterns: []string{"files"}, WithJobs: true, Format: entry.FormatExtended}
-	_, err := must(nodev1.NewMirrorClient(a.Conn()).Read(ctx, released)).Recv()
-	require.ErrorContains(t, err, `topic "files" has a record above 1 MiB at offset 1: upgrade the mirror`)
-
-	require.Empty(t, mirrorOnce(a, b).Problems)
-	require.NoError(t, checkEqual(a, b, "files"))
 }
 
 func TestATargetChecksALargeRecordAgainstItsReserve(t *testing.T) {

@@ -3,12 +3,14 @@ package mirror
 import (
 	"context"
 	"errors"
+	"net"
 	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/internal/base/net/linger"
 	"github.com/logd-io/logd/internal/base/observe/events"
 	"github.com/logd-io/logd/internal/process/named"
 	"github.com/logd-io/logd/internal/replica/state/entry"
@@ -36,7 +38,7 @@ func Open(file config.MirrorFile, log hclog.Logger) (*Mirror, error) {
 	m.last.Store(&Status{State: "starting", Topics: []TopicStatus{}, MayRepeat: []Consumer{}, Problems: []string{"the mirror has not compared the clusters yet"}, At: time.Now()})
 	found := checkPatterns(cfg)
 	open := func(role, path string, end config.MirrorCluster) cluster {
-		c := cluster{role: role, configured: end.Addresses, leaderTimeout: cfg.Timeout}
+		c := cluster{role: role, configured: end.Addresses, leaderTimeout: cfg.Timeout, dialer: linger.Dial}
 		if len(c.configured) > 0 {
 			var more config.Findings
 			c.tls, more = named.Certificate(path, end.TLS, named.Holder{Role: tlsconf.RoleAdmin, SPIFFERoles: file.SPIFFERoles})
@@ -74,6 +76,14 @@ func Check(file config.MirrorFile, files bool) error {
 	return err
 }
 
+// SetDialer replaces the operating system's network, for tests in virtual time. It must come before the first call.
+//
+// This method is not part of the stable API.
+func (m *Mirror) SetDialer(dial func(ctx context.Context, address string) (net.Conn, error)) {
+	m.source.dialer = dial
+	m.target.dialer = dial
+}
+
 // Close ends the connections.
 func (m *Mirror) Close() {
 	m.source.close()
@@ -106,7 +116,6 @@ func (m *Mirror) compareWith(ctx context.Context, link *nodev1.MirrorLink, detai
 		return compare(nil, target, link, nil), nil
 	}
 	req = &nodev1.DescribeRequest{Patterns: link.GetPatterns(), QueueDetail: detail, Copied: map[uint64]uint64{}, Dated: map[string]uint64{}}
-	req.Format = storableFormat(target)
 	isPromoted := stateOf(link) == entry.Promote
 	for _, t := range target.GetTopics() {
 		if wantsPages {

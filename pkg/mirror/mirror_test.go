@@ -330,7 +330,7 @@ func TestThePolicyBoundsAMirror(t *testing.T) {
 	ctx, a := testutil.Context(t, testTimeout), newSite(t, func(n *config.Node) { n.ACL.Policy = policy })
 	node := nodev1.NewMirrorClient(a.Conn())
 	a.produce("open", 1)
-	d, err := node.Describe(ctx, &nodev1.DescribeRequest{Patterns: []string{"open"}})
+	d, err := a.describe(&nodev1.DescribeRequest{Patterns: []string{"open"}})
 	require.NoError(t, err)
 	a.produce("secret", 1)
 	requireDenied := func(_ any, err error) {
@@ -347,13 +347,13 @@ func TestThePolicyBoundsAMirror(t *testing.T) {
 			requireDenied(nil, c.Conn().Invoke(ctx, "/node.v1.Mirror/"+method.MethodName, &nodev1.CopyRequest{}, &nodev1.CopyResponse{}))
 		}
 	}
-	requireDenied(node.Describe(ctx, &nodev1.DescribeRequest{Patterns: []string{"s*"}}))
+	requireDenied(a.describe(&nodev1.DescribeRequest{Patterns: []string{"s*"}}))
 	for _, req := range []*nodev1.ReadRequest{
 		{Patterns: []string{"*"}, NextTopicId: d.GetNextTopicId()},
 		{Offsets: map[uint64]uint64{d.GetNextTopicId(): 0}},
 	} {
 		req.ClusterId = d.GetClusterId()
-		stream, err := node.Read(ctx, req)
+		stream, err := a.read(req)
 		require.NoError(t, err)
 		requireDenied(stream.Recv())
 	}

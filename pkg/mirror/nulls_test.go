@@ -6,7 +6,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"
@@ -26,11 +25,6 @@ func TestACopyGetsTheTombstonesOfATimeThatItsMirrorHasMissed(t *testing.T) {
 	a.setKeys("k", client.KeysHistory)
 	a.putNull("k", "y")
 
-	old := newMirror(a, b)
-	seeInFormat(&old.target, entry.FormatExtended)
-	require.NoError(t, old.run(ctx, &task{isCatchUp: true}))
-	require.Zero(t, b.copyOf("k").GetCompaction().GetNullsEnd(), "a target in format 4 would refuse the binding")
-
 	mirrorOnce(a, b)
 	b.requireDeleted("k", "x")
 	require.True(t, must(b.Topic("k").Key("y").Get(ctx)).GetNullValue())
@@ -38,7 +32,7 @@ func TestACopyGetsTheTombstonesOfATimeThatItsMirrorHasMissed(t *testing.T) {
 	require.NoError(t, m.survey())
 	m.cancel()
 	c := m.session.current
-	require.False(t, c.hasOutdatedTombstones(c.find("k")), "the bindings would never end")
+	require.False(t, c.find("k").hasOutdatedTombstones(), "the bindings would never end")
 }
 
 // K2

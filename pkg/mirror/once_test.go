@@ -172,7 +172,7 @@ func (w *workload) check(target *site) (open []uint64, isPromised bool) {
 func (w *workload) newStepper(from, to *site) *stepper {
 	m := newMirror(from, to)
 	redial(&m.target, grpc.WithUnaryInterceptor(func(ctx context.Context, method string, req, resp any, c *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-		if err := invoke(ctx, method, req, resp, c, opts...); err != nil || method == nodev1.Mirror_Describe_FullMethodName {
+		if err := invoke(ctx, method, req, resp, c, opts...); err != nil {
 			return err
 		}
 		w.check(to)

@@ -126,9 +126,6 @@ func (m *Mirror) Promote(ctx context.Context, peer string, force bool) (Status, 
 	case drainErr != nil && sourceErr == nil && !errors.Is(drainErr, ErrPromoted):
 		s.Problems = append(s.Problems, "the promotion was forced: "+drainErr.Error())
 	}
-	if drainErr == nil && !c.hasJobs() { // format 2 cannot note that the consumers were copied after the last record
-		s.MayRepeat = []Consumer{}
-	}
 	s.Problems = append(s.Problems, obstacles...)
 	if err := m.createDeadLetterTopics(ctx, c); err != nil {
 		return s, fmt.Errorf("the target is promoted, but the command did not finish, so retry it: %w", err)
@@ -231,7 +228,7 @@ func (m *Mirror) Skip(ctx context.Context, patterns entry.Patterns, confirm func
 	for _, p := range c.pairs {
 		if p.state == Gap && patterns.Match(p.name) {
 			gaps = append(gaps, SkipResult{p.name, p.target.GetLowest(), p.next, p.source.GetLowest()})
-			bindings = append(bindings, c.skipping(p))
+			bindings = append(bindings, p.skipping())
 		}
 	}
 	if gaps == nil {

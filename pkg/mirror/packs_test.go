@@ -39,7 +39,7 @@ func (s *site) runs() []string {
 // stream returns the messages that a first copy gets.
 func (s *site) stream() (all []*nodev1.ReadResponse) {
 	d, _, _ := s.state()
-	stream := must(nodev1.NewMirrorClient(s.Conn()).Read(s.t.Context(), &nodev1.ReadRequest{ClusterId: d.GetClusterId(), Patterns: []string{"*"}, WithJobs: true}))
+	stream := must(s.read(&nodev1.ReadRequest{ClusterId: d.GetClusterId(), Patterns: []string{"*"}}))
 	for left := d.GetPosition(); left > 0; {
 		all = append(all, must(stream.Recv()))
 		for _, b := range all[len(all)-1].GetBatches() {

@@ -51,7 +51,7 @@ type comparison struct {
 	pairs          []*pair                              // by name
 	sourceIDs      map[uint64]bool                      // the ids of the topics that the source described
 	extraPause     time.Duration                        // what the size of the state adds to the time between surveys
-	queues         map[record.Consumer]entry.CopiedJobs // those of the target, in format 3
+	queues         map[record.Consumer]entry.CopiedJobs // those of the target
 	hasChanges     bool                                 // source has the pages of jobs that target lacks
 }
 
@@ -99,7 +99,6 @@ func compare(source, target *nodev1.Description, link *nodev1.MirrorLink, matche
 		if seal := otherLink(target, link.GetPeer(), entry.Seal, name); seal != nil && takesRecords {
 			p.stop(Refused, "the target is sealed for cluster %[1]s: if that one is gone, run logd mirror unseal -cluster %[1]s with the target as its source", seal.GetPeer())
 		}
-		c.stopInexpressible(p)
 		c.stopWithFirstPartition(p)
 		if p.state != "" {
 			c.pairs = append(c.pairs, p)
@@ -344,18 +343,18 @@ func (c *comparison) isBindingNeeded(p *pair) bool {
 		return false
 	}
 	o := p.target.GetOrigin()
-	hasOutdatedSettings := c.configOf(p.source) != apiconf.FromNode(o) || p.hasOutdatedAppendOnlyFrom() || c.hasOutdatedKafkaSettings(p)
-	hasOutdatedKeys := c.hasOutdatedKeys(p) || c.hasOutdatedTombstones(p)
+	hasOutdatedSettings := configOf(p.source) != apiconf.FromNode(o) || p.hasOutdatedAppendOnlyFrom() || c.hasOutdatedKafkaSettings(p)
+	hasOutdatedKeys := p.hasOutdatedKeys() || p.hasOutdatedTombstones()
 	return p.source.GetNext() > o.GetSeen() || hasOutdatedKeys || hasOutdatedSettings || p.awaitsGrowth()
 }
 
-func (c *comparison) binding(p *pair) entry.Binding {
-	keys := c.keysOf(p.source)
+func (p *pair) binding() entry.Binding {
+	keys := keysOf(p.source)
 	keys.Through = 0 // it concerns the copy only once a stream reaches a compacted range
 	return entry.Binding{
 		Name: p.name, SourceID: p.source.GetId(), TargetID: p.target.GetId(),
-		First: record.Offset(p.next), Seen: record.Offset(p.source.GetNext()), Config: c.configOf(p.source), Keys: keys,
-		AppendOnlyFrom: record.Offset(p.source.GetAppendOnlyFrom()), KafkaSettings: c.kafkaSettingsOf(p.source),
-		Tombstones: c.tombstonesOf(p.source),
+		First: record.Offset(p.next), Seen: record.Offset(p.source.GetNext()), Config: configOf(p.source), Keys: keys,
+		AppendOnlyFrom: record.Offset(p.source.GetAppendOnlyFrom()), KafkaSettings: kafkaSettingsOf(p.source),
+		Tombstones: tombstonesOf(p.source),
 	}
 }

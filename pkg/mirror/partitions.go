@@ -27,12 +27,14 @@ func (p *pair) awaitsGrowth() bool {
 	return record.BaseTopic(p.name) == p.name && p.target.GetPartitions() < p.source.GetPartitions()
 }
 
-// kafkaSettingsOf returns those of a source's topic, if the target can store them. The native settings have all their effect.
-func (c *comparison) kafkaSettingsOf(t *nodev1.MirrorTopic) record.KafkaSettings {
-	if !c.storesExtensions() {
-		return ""
-	}
+func kafkaSettingsOf(t *nodev1.MirrorTopic) record.KafkaSettings {
 	return record.KafkaSettings(t.GetKafkaSettings())
+}
+
+// configOf returns the settings of a source's topic as the target stores them, which derives compression from Kafka's setting.
+// If the mirror expected anything else, it would send the binding again after each survey.
+func configOf(t *nodev1.MirrorTopic) record.TopicConfig {
+	return kafkaconf.AdoptCompression(apiconf.FromNode(t), kafkaSettingsOf(t))
 }
 
 // hasOutdatedKafkaSettings ignores the pairs that a setting of the copy overrides, as the target does.
@@ -41,26 +43,6 @@ func (c *comparison) hasOutdatedKafkaSettings(p *pair) bool {
 	if c.link.GetRestore() {
 		follow = kafkaconf.FollowWithFactor
 	}
-	want := follow(c.kafkaSettingsOf(p.source), c.configOf(p.source), apiconf.FromNode(p.target))
+	want := follow(kafkaSettingsOf(p.source), configOf(p.source), apiconf.FromNode(p.target))
 	return string(want) != p.target.GetKafkaSettings()
-}
-
-// fitTombstones removes the headers of tombstones for a target before format 4, whose older nodes could not erase them.
-func (c *comparison) fitTombstones(b *nodev1.MirrorBatch) {
-	if c.storesExtensions() || record.TombstoneEnd(b.GetRecords()) == 0 {
-		return
-	}
-	var fitted []byte
-	for rest := b.GetRecords(); len(rest) > 0; {
-		rec, after, err := record.Cut(rest)
-		if err != nil {
-			return // the target refuses the batch
-		}
-		if record.IsTombstone(rec) {
-			rec = record.WithoutAnyHeader(rec)
-		}
-		fitted = record.AppendToBatch(fitted, rec)
-		rest = after
-	}
-	b.Records = fitted
 }

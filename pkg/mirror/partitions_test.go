@@ -1,7 +1,6 @@
 package mirror
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -11,12 +10,9 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
-	"google.golang.org/grpc"
 
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/wire/apiconf"
-	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
@@ -70,48 +66,17 @@ func TestARecreatedTopicAddsNoPartitionToItsOldCopy(t *testing.T) {
 	require.NoError(t, checkEqual(a, b, "orders:1"))
 }
 
-func TestATargetInFormat3GetsNoPartitionsOrNewNames(t *testing.T) {
+func TestQueuesOfPartitionsAndWithAnyNameAreCopiedExactly(t *testing.T) {
 	ctx, a, b := twoSites(t)
-	for _, topic := range []string{"_heartbeat", "orders", "plain"} {
-		a.produce(topic, 1)
-	}
-	a.grow("orders", 2)
-	m := newMirror(a, b)
-	seeInFormat(&m.target, entry.FormatTables)
-	require.NoError(t, m.run(ctx, &task{isCatchUp: true}))
-	require.Len(t, m.Last().Problems, 3)
-	for _, problem := range m.Last().Problems {
-		require.Contains(t, problem, "needs format 4")
-	}
-	require.NoError(t, checkEqual(a, b, "plain"))
-}
-
-func TestATargetInFormat3GetsTheOutputsOfConsumersThatItCannotStore(t *testing.T) {
-	ctx, a, b := twoSites(t)
-	m := newMirror(a, b)
-	seeInFormat(&m.target, entry.FormatTables, grpc.WithChainUnaryInterceptor(func(ctx context.Context, method string, req, resp any, cc *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-		copied, _ := req.(*nodev1.CopyRequest)
-		for _, batch := range copied.GetBatches() {
-			require.Empty(t, batch.GetDone())
-		}
-		return call(ctx, method, req, resp, cc, opts...)
-	}))
-	process := func(topic, queue string) {
-		a.produce(topic, 1)
-		a.output(must(a.Topic(topic).Queue(queue).Receive(ctx, client.ReceiveOptions{Max: 1}))[0].GetReceipt())
-		require.NoError(t, m.run(ctx, &task{isCatchUp: true}))
-		require.NoError(t, checkEqual(a, b, "in", "out"))
-		require.False(t, must(m.inspect(ctx, "")).link.GetExact())
-		require.Empty(t, must(m.inspect(ctx, "")).queues)
-	}
-	process("in", "_q")
-	require.Equal(t, []string{`topic "in": its copy lacks queue "_q", whose name needs format 4: ` + upgradeAdvice}, m.Last().Problems)
 	a.produce("orders", 1)
 	a.grow("orders", 2)
-	process("orders:1", "q")
-
+	for topic, queue := range map[string]string{"in": "_q", "orders:1": "q"} {
+		a.produce(topic, 1)
+		a.output(must(a.Topic(topic).Queue(queue).Receive(ctx, client.ReceiveOptions{Max: 1}))[0].GetReceipt())
+	}
 	require.Empty(t, mirrorOnce(a, b).Problems)
-	require.Len(t, must(m.inspect(ctx, "")).queues, 2)
+	require.NoError(t, checkEqual(a, b, "in", "out"))
+	require.Len(t, must(newMirror(a, b).inspect(ctx, "")).queues, 2)
 	require.Empty(t, mayRepeat(a, b))
 }
 

@@ -13,7 +13,9 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/internal/clients/mirrorcall"
 	"github.com/logd-io/logd/internal/testutil"
+	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
 	"github.com/logd-io/logd/pkg/devcluster"
@@ -87,6 +89,14 @@ func (s *site) records(topic string) (all []*logv1.Record, _ error) {
 		return nil
 	})
 	return all, err
+}
+
+func (s *site) describe(req *nodev1.DescribeRequest) (*nodev1.Description, error) {
+	return mirrorcall.Pager{}.Describe(s.t.Context(), nodev1.NewMirrorClient(s.Conn()), req)
+}
+
+func (s *site) read(req *nodev1.ReadRequest) (nodev1.Mirror_ReadPagesClient, error) {
+	return mirrorcall.Pager{}.Read(s.t.Context(), nodev1.NewMirrorClient(s.Conn()), req)
 }
 
 // expire has the topics drop all their records.

@@ -23,8 +23,8 @@ const refusedForOffset = "never delivered"
 // kept copying, each could void every snapshot of the other.
 const standbySurveys = 3
 
-// syncConsumers is a survey's step for the consumers if both clusters are in format 3. It makes s.current the awaited
-// snapshot, unless there is one already. It copies that snapshot if the target has all of its records.
+// syncConsumers is a survey's step for the consumers. It makes s.current the awaited snapshot, unless there is one
+// already. It copies that snapshot if the target has all of its records.
 func (s *session) syncConsumers(ctx context.Context) error {
 	now := s.current
 	link := linkTo(now.target, s.source.id)
@@ -121,7 +121,6 @@ func (s *session) writeSnapshot(ctx context.Context, due *comparison, w *snapsho
 				return fmt.Errorf("topic %q has jobs that this version cannot read: %w", t.GetName(), err)
 			}
 			k.SourceID = t.GetId()
-			s.current.fitQueue(&k)
 			if err := w.add(ctx, k, len(encoded)); err != nil {
 				return err
 			}
@@ -135,7 +134,7 @@ func (s *session) writeSnapshot(ctx context.Context, due *comparison, w *snapsho
 func (c *comparison) isCovered() bool {
 	isInexact := func(l *nodev1.MirrorLink) bool { return stateOf(l) == entry.Follow && !l.GetExact() }
 	return !slices.ContainsFunc(c.pairs, func(p *pair) bool {
-		return p.problem != "" || c.droppedConsumer(p) != "" || isInexact(linkTo(c.source, p.source.GetOrigin().GetClusterId()))
+		return p.problem != "" || isInexact(linkTo(c.source, p.source.GetOrigin().GetClusterId()))
 	})
 }
 
@@ -248,12 +247,8 @@ func (s *session) newGeneration(b *nodev1.MirrorBatch) ([]entry.CopiedConsumer, 
 	if err != nil {
 		return nil, fmt.Errorf("a batch of topic %q names a queue that this version cannot read: %w", b.GetTopic(), err)
 	}
-	if !s.current.storesExtensions() && needsExtendedName(k.Consumer) {
-		return nil, nil
-	}
 	if held, ok := s.current.queues[k.Consumer]; ok && held.Run == k.Run {
 		return nil, nil
 	}
-	s.current.fitQueue(&k)
 	return []entry.CopiedConsumer{k}, nil
 }

@@ -142,9 +142,6 @@ func (c *comparison) status() Status {
 		if why := p.skippingConsumer(); why != "" {
 			s.Problems = append(s.Problems, why)
 		}
-		if why := c.droppedSetting(p); why != "" {
-			s.Problems = append(s.Problems, why)
-		}
 		t.Dropped = p.dropped()
 		s.Dropped += t.Dropped
 		s.LagRecords += t.LagRecords

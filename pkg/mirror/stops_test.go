@@ -11,8 +11,6 @@ import (
 
 	"github.com/logd-io/logd/config"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
-	"github.com/logd-io/logd/pkg/client"
-	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
 // copyThree leaves three records of the topic in both sites. The returned function restores the source to a state with
@@ -328,10 +326,7 @@ func TestASlowMirrorRepeatsAWithdrawalThatTheTargetIgnores(t *testing.T) {
 		}
 		return call(ctx, method, req, reply, conn, opts...)
 	}
-	slow.target.close()
-	conf := slow.target.tls.Client(tlsconf.ALPNgRPC, tlsconf.RoleStorage, "")
-	slow.target.conn, err = client.Dial(slow.target.address, conf, grpc.WithUnaryInterceptor(beforeRemoval))
-	require.NoError(t, err)
+	redial(&slow.target, grpc.WithUnaryInterceptor(beforeRemoval))
 
 	_, err = slow.storeStops(ctx, outdated)
 	require.NoError(t, err)

@@ -57,8 +57,6 @@ func (s *session) survey(ctx context.Context) error {
 		return err
 	case stateOf(c.link) == entry.Promote:
 		return ErrPromoted
-	case c.hasJobs() == (detail == nodev1.QueueDetail_QUEUE_DETAIL_PROGRESS): // a cluster has just changed its format
-		return errReplan
 	}
 	s.stopOversized(c)
 	c.hasChanges = detail == nodev1.QueueDetail_QUEUE_DETAIL_PAGES
@@ -80,7 +78,7 @@ func (s *session) survey(ctx context.Context) error {
 	if err := s.copyConsumers(ctx); err != nil {
 		return err
 	}
-	if c.hasJobs() && !c.hasChanges && s.awaited == nil {
+	if !c.hasChanges && s.awaited == nil {
 		return s.survey(ctx) // for the next snapshot
 	}
 	s.hasCaughtUp = s.hasConsumers
@@ -100,10 +98,7 @@ func (s *session) survey(ctx context.Context) error {
 
 // queueDetail returns what a survey needs to know about the source's queues.
 func (s *session) queueDetail() nodev1.QueueDetail {
-	switch {
-	case s.hasLegacyCluster():
-		return nodev1.QueueDetail_QUEUE_DETAIL_PROGRESS
-	case s.awaited != nil:
+	if s.awaited != nil {
 		return nodev1.QueueDetail_QUEUE_DETAIL_HEADS
 	}
 	return nodev1.QueueDetail_QUEUE_DETAIL_PAGES
@@ -165,7 +160,7 @@ func (c *comparison) bindings() (changes []entry.MirrorChange) {
 			changes = append(changes, entry.MirrorChange{Op: entry.Bind, Peer: peer, Version: linkTo(c.target, peer).GetVersion()})
 			last = &changes[len(changes)-1]
 		}
-		last.Bindings = append(last.Bindings, c.binding(p))
+		last.Bindings = append(last.Bindings, p.binding())
 		if p.state == New && storedStop(p.target) > 0 {
 			last.Consumers = append(last.Consumers, entry.CopiedConsumer{
 				SourceID: p.source.GetId(), Remove: true, Progress: entry.Progress{Consumer: stopOf(p.target)},

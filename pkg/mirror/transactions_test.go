@@ -8,7 +8,6 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/txntest"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
@@ -160,19 +159,4 @@ func TestAForcedPromotionAbortsWhatIsOpenInTheCopy(t *testing.T) {
 	// The old source has a record where the new one has a hole.
 	must(newMirror(a, b).Seal(ctx))
 	require.ErrorContains(t, newMirror(b, a).Follow(ctx), `topic "left": the record at offset 1`)
-}
-
-func TestTransactionsStopOnlyTheirTopicsForOlderPrograms(t *testing.T) {
-	ctx, a, b := twoSites(t)
-	a.transact("first", "a").Commit()
-	a.produce("plain", 1)
-	m := newMirror(a, b)
-	seeInFormat(&m.target, entry.FormatExtended)
-	require.NoError(t, m.run(ctx, &task{isCatchUp: true}))
-	require.Equal(t, Refused, topicOf(m.Last(), "left").State)
-	require.NoError(t, checkEqual(a, b, "plain"))
-
-	released := &nodev1.ReadRequest{ClusterId: m.source.id, Patterns: []string{"left"}, WithJobs: true, Format: entry.FormatExtended}
-	_, err := must(nodev1.NewMirrorClient(a.Conn()).Read(ctx, released)).Recv()
-	require.ErrorContains(t, err, "upgrade the mirror")
 }

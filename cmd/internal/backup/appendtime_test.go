@@ -10,15 +10,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/logd-io/logd/internal/replica/export"
-	"github.com/logd-io/logd/internal/replica/state/entry"
-	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/pkg/devcluster"
 	"github.com/logd-io/logd/pkg/devcluster/clustertest"
 )
 
-func TestOnlyVersion5SavesLogAppendTime(t *testing.T) {
+func TestABackupSavesLogAppendTime(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()
 	c := clustertest.Start(t, func(o *devcluster.Options) {
@@ -36,13 +33,9 @@ func TestOnlyVersion5SavesLogAppendTime(t *testing.T) {
 	}})
 	require.NoError(t, err)
 
-	_, err = nodev1.NewNodeClient(log.Conn()).PlanBackup(ctx, &nodev1.PlanBackupRequest{ExportVersion: export.VersionExtended})
-	require.ErrorContains(t, err, `cannot save topic "events", which uses message.timestamp.type=LogAppendTime`)
-
 	var file bytes.Buffer
 	_, err = Write(ctx, log, &file, Options{Topic: "events", To: math.MaxUint64, Timeout: time.Minute, Progress: func(uint64) {}})
 	require.NoError(t, err)
 	restored := restoreAndExport(t, file.Bytes(), "events")
 	require.EqualValues(t, record.AppendTimeSetting, restored.Topics[0].KafkaSettings)
-	require.Equal(t, entry.Format5, restored.Format())
 }

@@ -3,15 +3,14 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"slices"
-	"strings"
 	"time"
 
-	"github.com/logd-io/logd/internal/clients/cli"
 	"github.com/logd-io/logd/internal/replica/export"
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/wire/apiconf"
@@ -31,6 +30,8 @@ type Options struct {
 	// WithLetters adds the dead letters of Topic, which must be a bare name. Either may be missing. It needs the permission
 	// to back up all topics.
 	WithLetters bool
+	// IsAdmin lets the backup ask for the node's protocol. A node denies that to other roles, and reports each denial.
+	IsAdmin bool
 
 	pageBytes uint32 // of a plan; 0 outside tests
 }
@@ -48,7 +49,7 @@ type Result struct {
 func Write(ctx context.Context, node *client.Client, w io.Writer, o Options) (Result, error) {
 	// The node waits less than Timeout, so that it can explain why it has no records.
 	waitMs := uint32((o.Timeout / 4 * 3).Milliseconds())
-	b := &job{Options: o, node: topicSource{nodev1.NewNodeClient(node.Conn()), o.Timeout, waitMs, o.pageBytes}, reconnect: node.Conn().ResetConnectBackoff}
+	b := &job{Options: o, source: source{nodev1.NewNodeClient(node.Conn()), o.Timeout, waitMs, o.pageBytes}, reconnect: node.Conn().ResetConnectBackoff}
 	if err := b.copy(ctx, w); err != nil {
 		// The file gets no end, so a partial backup can never pass for a complete one.
 		b.releaseHold(ctx)
@@ -61,10 +62,9 @@ func Write(ctx context.Context, node *client.Client, w io.Writer, o Options) (Re
 // job is one run of Write.
 type job struct {
 	Options
-	node      topicSource
+	source    source
 	reconnect func() // reconnects at once after a failure
 
-	source       source
 	plan         *nodev1.BackupPlan
 	topics       []export.Topic // the topics and offset ranges of the finished file
 	header       export.Header
@@ -114,7 +114,7 @@ func (b *job) releaseHold(ctx context.Context) {
 	// The backup may have failed because ctx has ended.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
 	defer cancel()
-	s, err := b.node.fetch(ctx, &nodev1.BackupPlan{ClusterId: b.plan.GetClusterId(), Hold: b.plan.GetHold()})
+	s, err := b.source.fetch(ctx, &nodev1.BackupPlan{ClusterId: b.plan.GetClusterId(), Hold: b.plan.GetHold()})
 	for err == nil {
 		_, err = s.Recv()
 	}
@@ -124,20 +124,13 @@ func (b *job) releaseHold(ctx context.Context) {
 func (b *job) progress() uint64 { return b.written + uint64(b.sentPosition) + b.nodePosition }
 
 // isTransient returns whether err may go away on retry, as it does after a restart, an election, or a slow read of the
-// output. A certificate error is not transient. If the node is behind, isTransient also stores the node's
-// position in b.nodePosition.
+// output. If the node is behind, isTransient also stores the node's position in b.nodePosition.
 func (b *job) isTransient(err error) bool {
 	info, _ := apierr.From(err)
-	switch info.Reason {
-	case apierr.ReasonBehind:
-		if at, ok := info.Uint(apierr.KeyVisible); ok {
-			b.nodePosition = max(b.nodePosition, at)
-		}
-		return true
-	case apierr.ReasonNotLeader, apierr.ReasonNotSent, apierr.ReasonPositionUnknown, apierr.ReasonDraining, apierr.ReasonOverloaded:
-		return true
+	if at, ok := info.Uint(apierr.KeyVisible); ok && info.Reason == apierr.ReasonBehind {
+		b.nodePosition = max(b.nodePosition, at)
 	}
-	return !apierr.Answered(err) && !client.RefusedByTLS(err)
+	return apierr.CanRetryIdempotent(err)
 }
 
 // try makes one attempt to continue the backup. Until the file's header is written, each attempt asks the node for a
@@ -158,16 +151,12 @@ func (b *job) makePlan(ctx context.Context) (transient bool, err error) {
 	if b.WithLetters { // a node plans one topic or all
 		scope = ""
 	}
-	// Every released node is a source, whatever its format: an operator backs a cluster up before upgrading it.
-	for _, candidate := range []source{pagedSource(b.node), b.node, legacySource(b.node)} {
-		b.source = candidate
-		b.plan, err = b.source.plan(ctx, scope)
-		_, isPaged := b.source.(pagedSource)
-		isOldProxy := isPaged && err != nil && strings.Contains(err.Error(), "is not for clients of a proxy")
-		if cli.Code(err) != "Unimplemented" && !isOldProxy {
-			break
+	if b.IsAdmin {
+		if err := b.source.checkProtocol(ctx); err != nil {
+			return b.isTransient(err), err
 		}
 	}
+	b.plan, err = b.source.plan(ctx, scope)
 	if err != nil {
 		return b.isTransient(err), fmt.Errorf("find the end of the log: %w", err)
 	}
@@ -257,7 +246,7 @@ func (b *job) stream(ctx context.Context, w io.Writer) (transient bool, err erro
 	s, err := b.source.fetch(ctx, b.remaining())
 	sendTimer.Stop()
 	if err != nil {
-		return b.isTransient(err), err
+		return b.isTransient(err), cmp.Or(context.Cause(ctx), err)
 	}
 	for lastProgress := time.Now(); b.out == nil || b.written < b.records; {
 		idleTimer := time.AfterFunc(b.Timeout, func() { cancel(fmt.Errorf("the node has sent nothing for %v", b.Timeout)) })
@@ -302,7 +291,6 @@ func deletedError(cause error) error {
 
 func (b *job) writeResponse(resp *nodev1.FetchBackupResponse, w io.Writer) (err error) {
 	if b.out == nil {
-		b.header.Cluster = b.plan.GetClusterId() // a legacySource learns it only from its stream
 		b.out, err = export.NewWriter(w, b.header)
 		if err != nil {
 			return err

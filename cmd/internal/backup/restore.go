@@ -44,7 +44,7 @@ type Consumer struct {
 	Dead      uint64        `json:"dead"`
 	Paused    bool          `json:"paused"`
 
-	// A queue's counts include jobs that have become due. They are 0 in data from before format 3.
+	// A queue's counts include jobs that have become due. They are 0 in a backup from before version 3.
 	ScheduledJobs uint64 `json:"scheduled_jobs"`
 	DelayedJobs   uint64 `json:"delayed_jobs"`
 	DeadJobs      uint64 `json:"dead_jobs"`

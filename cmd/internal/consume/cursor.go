@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/clients/leaderconn"
 	"github.com/logd-io/logd/internal/clients/scan"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -43,6 +44,7 @@ const commitInterval = 200 * time.Millisecond
 type cursorPrinter struct {
 	CursorOptions
 	connect *cli.Connect
+	leader  *leaderconn.Client
 
 	cursor        *client.Cursor // without Follow, that of the partition being printed
 	stopOffset    uint64         // the offset at which to stop
@@ -61,21 +63,22 @@ type cursorPrinter struct {
 
 // Cursor writes the records from a cursor's offset on, and commits those that it has delivered. Delivery is at-least-once.
 func Cursor(ctx context.Context, connect *cli.Connect, o CursorOptions) error {
-	p := newCursorPrinter(connect, o)
-	if hasWork, err := p.findStopOffset(ctx); err != nil || !hasWork {
-		return err
-	}
-	leader, err := p.connect.DialLeader()
+	leader, err := connect.DialLeader()
 	if err != nil {
 		return err
 	}
 	defer leader.Close()
+	p := newCursorPrinter(connect, o)
+	p.leader = leader
+	if hasWork, err := p.findStopOffset(ctx); err != nil || !hasWork {
+		return err
+	}
 	p.cursor = leader.Topic(p.Consumer.Topic).WithTimes().Cursor(p.Consumer.Name)
 	// SIGPIPE would end the process before it has committed what the reader took.
 	cli.SurviveClosedPipes()
 	err = p.streamOne(ctx, nil)
 	if refusal, ok := scan.AsPartitioned(err); ok {
-		return p.streamPartitions(ctx, leader.Client, refusal.Partitions)
+		return p.streamPartitions(ctx, refusal.Partitions)
 	}
 	return err
 }
@@ -86,8 +89,8 @@ func newCursorPrinter(connect *cli.Connect, o CursorOptions) *cursorPrinter {
 
 // findStopOffset sets p.stopOffset, and returns whether there may be records to print. It creates the cursor if it is missing.
 func (p *cursorPrinter) findStopOffset(ctx context.Context) (hasWork bool, err error) {
-	err = p.connect.ToLeader(ctx, func(ctx context.Context, leader *client.Client) error {
-		topic := leader.Topic(p.Consumer.Topic)
+	err = p.leader.Do(ctx, func(ctx context.Context) error {
+		topic := p.leader.Topic(p.Consumer.Topic)
 		first, err := topic.Cursor(p.Consumer.Name).Next(ctx, "", 0)
 		if first.GetRecord() == nil && first.GetSkipped() > 0 && !p.Follow {
 			p.Warnf("retention has deleted all %d unread records", first.GetSkipped())
@@ -251,7 +254,7 @@ func (p *cursorPrinter) commitLoop(ctx context.Context) (err error) {
 
 // checkEnd returns errEnd if another consumer or a rewind has left nothing to print.
 func (p *cursorPrinter) checkEnd(ctx context.Context) error {
-	return p.connect.RetryWhileNotLeader(ctx, func(ctx context.Context) error {
+	return p.leader.Do(ctx, func(ctx context.Context) error {
 		c, err := p.cursor.Describe(ctx)
 		if err == nil && c.GetPartitions() == 0 && (c.GetLag() == 0 || c.GetNext() >= p.stopOffset) { // a sum is no offset
 			return errEnd

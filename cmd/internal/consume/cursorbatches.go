@@ -10,7 +10,6 @@ import (
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/pkg/client"
 )
 
 const (
@@ -33,13 +32,13 @@ type batchPrinter struct {
 }
 
 // printInBatches prints and commits all that the command is to print. It prints nothing, and returns false, if streams must do that.
-func (p *cursorPrinter) printInBatches(ctx context.Context, leader *client.Client) (isFinished bool, _ error) {
+func (p *cursorPrinter) printInBatches(ctx context.Context) (isFinished bool, _ error) {
 	if p.Ownership.Exclusive { // only a stream can own a cursor
 		return false, nil
 	}
-	topic := leader.Topic(p.Consumer.Topic)
+	topic := p.leader.Topic(p.Consumer.Topic)
 	var partitions []*logv1.Topic
-	err := p.connect.RetryWhileNotLeader(ctx, func(ctx context.Context) (err error) {
+	err := p.leader.Do(ctx, func(ctx context.Context) (err error) {
 		partitions, err = topic.Partitions(ctx)
 		return err
 	})
@@ -48,17 +47,17 @@ func (p *cursorPrinter) printInBatches(ctx context.Context, leader *client.Clien
 	}
 	p.cursor = topic.WithTimes().Cursor(p.Consumer.Name)
 	p.stopOffset = math.MaxUint64
-	b := batchPrinter{cursorPrinter: p, topics: logv1.NewTopicsClient(leader.Conn())}
+	b := batchPrinter{cursorPrinter: p, topics: logv1.NewTopicsClient(p.leader.Conn())}
 	if !p.Follow {
-		if err := b.findEnds(ctx, leader, partitions); err != nil {
+		if err := b.findEnds(ctx, partitions); err != nil {
 			return false, err
 		}
 	}
 	return true, p.whileCommitting(ctx, func(_, printCtx context.Context, _ context.CancelCauseFunc) error { return b.printAll(printCtx) })
 }
 
-func (b *batchPrinter) findEnds(ctx context.Context, leader *client.Client, partitions []*logv1.Topic) error {
-	lagging, err := b.laggingCursors(ctx, leader)
+func (b *batchPrinter) findEnds(ctx context.Context, partitions []*logv1.Topic) error {
+	lagging, err := b.laggingCursors(ctx)
 	b.unfinished = make(map[uint32]uint64)
 	for _, c := range lagging {
 		if _, partition, _ := record.SplitPartition(c.GetTopic()); partition < len(partitions) {
@@ -154,7 +153,7 @@ func (b *batchPrinter) printOne(ctx context.Context, res *logv1.ConsumeResponse)
 }
 
 func (p *cursorPrinter) describe(ctx context.Context) (c *logv1.Cursor, _ error) {
-	err := p.connect.RetryWhileNotLeader(ctx, func(ctx context.Context) (err error) {
+	err := p.leader.Do(ctx, func(ctx context.Context) (err error) {
 		c, err = p.cursor.Describe(ctx)
 		return err
 	})
@@ -164,7 +163,7 @@ func (p *cursorPrinter) describe(ctx context.Context) (c *logv1.Cursor, _ error)
 // next is Cursor.Next. Like a stream, it follows a rewind, and with Follow it outlasts an outage.
 func (p *cursorPrinter) next(ctx context.Context, done string, patience time.Duration) (res *logv1.ConsumeResponse, _ error) {
 	for {
-		err := p.connect.RetryWhileNotLeader(ctx, func(ctx context.Context) (err error) {
+		err := p.leader.Do(ctx, func(ctx context.Context) (err error) {
 			res, err = p.cursor.Next(ctx, done, patience)
 			return err
 		})

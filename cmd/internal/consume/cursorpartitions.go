@@ -6,15 +6,13 @@ import (
 	"slices"
 	"time"
 
-	"github.com/logd-io/logd/internal/clients/cli"
 	"github.com/logd-io/logd/internal/clients/scan"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
-	"github.com/logd-io/logd/pkg/client"
 )
 
 // streamPartitions prints and commits the records of all partitions, with a stream for each.
-func (p *cursorPrinter) streamPartitions(ctx context.Context, leader *client.Client, count uint32) error {
+func (p *cursorPrinter) streamPartitions(ctx context.Context, count uint32) error {
 	p.isPartitioned = true
 	if p.printed > 0 { // the topic has grown under the command, which takes over only once
 		p.Ownership.TakeOver = false
@@ -22,19 +20,19 @@ func (p *cursorPrinter) streamPartitions(ctx context.Context, leader *client.Cli
 	if p.isFinished(ctx) {
 		return nil
 	}
-	if isFinished, err := p.printInBatches(ctx, leader); err != nil || isFinished {
+	if isFinished, err := p.printInBatches(ctx); err != nil || isFinished {
 		return err
 	}
 	if p.Follow || p.Ownership.Exclusive {
-		warnOfKeyOrder(ctx, p.connect, p.Consumer.Topic, p.Warnf)
+		p.warnOfKeyOrder(ctx)
 	}
 	if !p.Follow {
-		return p.drainPartitions(ctx, leader)
+		return p.drainPartitions(ctx)
 	}
-	conns := pool[*cli.LeaderClient]{dial: p.connect.DialLeader}
+	conns := pool{connect: p.connect}
 	defer conns.close()
 	return p.stream(ctx, func(ctx context.Context, read readFunc) error {
-		return scan.FollowPartitions(ctx, count, countProbe(leader.Topic(p.Consumer.Topic)), func(ctx context.Context, partition uint32) error {
+		return scan.FollowPartitions(ctx, count, countProbe(p.leader.Topic(p.Consumer.Topic)), func(ctx context.Context, partition uint32) error {
 			conn, err := conns.get(partition)
 			if err != nil {
 				return err
@@ -47,15 +45,15 @@ func (p *cursorPrinter) streamPartitions(ctx context.Context, leader *client.Cli
 }
 
 // drainPartitions prints one partition after the other.
-func (p *cursorPrinter) drainPartitions(ctx context.Context, leader *client.Client) error {
-	lagging, err := p.laggingCursors(ctx, leader)
+func (p *cursorPrinter) drainPartitions(ctx context.Context) error {
+	lagging, err := p.laggingCursors(ctx)
 	if err != nil {
 		return err
 	}
 	for _, c := range lagging {
-		topic := leader.Topic(c.GetTopic())
+		topic := p.leader.Topic(c.GetTopic())
 		var described *logv1.Topic
-		err := p.connect.RetryWhileNotLeader(ctx, func(ctx context.Context) (err error) {
+		err := p.leader.Do(ctx, func(ctx context.Context) (err error) {
 			described, err = topic.Describe(ctx)
 			return err
 		})
@@ -63,7 +61,7 @@ func (p *cursorPrinter) drainPartitions(ctx context.Context, leader *client.Clie
 			return err
 		}
 		if hasKeys(described) { // the topic may have got keys since the run began
-			if isFinished, err := p.printInBatches(ctx, leader); err != nil || isFinished {
+			if isFinished, err := p.printInBatches(ctx); err != nil || isFinished {
 				return err
 			}
 		}
@@ -79,11 +77,11 @@ func (p *cursorPrinter) drainPartitions(ctx context.Context, leader *client.Clie
 
 // laggingCursors returns the cursors of the partitions with unread records. The oldest record comes first, so that runs with a
 // limit starve no partition.
-func (p *cursorPrinter) laggingCursors(ctx context.Context, leader *client.Client) (all []*logv1.Cursor, _ error) {
-	err := p.connect.RetryWhileNotLeader(ctx, func(ctx context.Context) error {
+func (p *cursorPrinter) laggingCursors(ctx context.Context) (all []*logv1.Cursor, _ error) {
+	err := p.leader.Do(ctx, func(ctx context.Context) error {
 		_, err := p.cursor.Next(ctx, "", 0) // creates the missing ones
 		if err == nil {
-			all, err = leader.Cursors(ctx, p.Consumer.Topic)
+			all, err = p.leader.Cursors(ctx, p.Consumer.Topic)
 		}
 		return err
 	})
@@ -117,13 +115,13 @@ func (p *cursorPrinter) ofPartition(partition uint32) string {
 const DescribeTimeout = 2 * time.Second
 
 // warnOfKeyOrder warns if a topic, whose partitions are read side by side, has keys. It leaves all errors to the read.
-func warnOfKeyOrder(ctx context.Context, connect *cli.Connect, topic string, warnf func(string, ...any)) {
+func (p *cursorPrinter) warnOfKeyOrder(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, DescribeTimeout)
 	defer cancel()
-	_ = connect.ToLeader(ctx, func(ctx context.Context, leader *client.Client) error {
-		described, err := leader.Topic(topic).Describe(ctx)
+	_ = p.leader.Do(ctx, func(ctx context.Context) error {
+		described, err := p.leader.Topic(p.Consumer.Topic).Describe(ctx)
 		if hasKeys(described) {
-			warnf("-follow and -exclusive keep no order between partitions. If a key is in several, an old value may be printed after " +
+			p.Warnf("-follow and -exclusive keep no order between partitions. If a key is in several, an old value may be printed after " +
 				"a newer one or a tombstone; to copy the topic's keys, leave out these flags")
 		}
 		return err

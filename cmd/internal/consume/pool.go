@@ -2,11 +2,12 @@ package consume
 
 import (
 	"context"
-	"io"
 	"sync"
 
 	"google.golang.org/grpc"
 
+	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/clients/leaderconn"
 	"github.com/logd-io/logd/pkg/client"
 )
 
@@ -18,22 +19,22 @@ const (
 )
 
 // pool has the connections for the streams of a topic's partitions.
-type pool[C io.Closer] struct {
-	dial func(...grpc.DialOption) (C, error)
+type pool struct {
+	connect *cli.Connect
 
 	mu    sync.Mutex
-	conns []C // guarded by mu
+	conns []*leaderconn.Client // guarded by mu
 }
 
 // get returns the connection for a partition.
-func (p *pool[C]) get(partition uint32) (C, error) {
+func (p *pool) get(partition uint32) (*leaderconn.Client, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	index := int(partition / streamsPerConnection)
 	for len(p.conns) <= index {
-		conn, err := p.dial(grpc.WithStaticStreamWindowSize(streamWindow), grpc.WithStaticConnWindowSize(streamsPerConnection*streamWindow))
+		conn, err := p.connect.DialLeader(grpc.WithStaticStreamWindowSize(streamWindow), grpc.WithStaticConnWindowSize(streamsPerConnection*streamWindow))
 		if err != nil {
-			return conn, err
+			return nil, err
 		}
 		p.conns = append(p.conns, conn)
 	}
@@ -41,7 +42,7 @@ func (p *pool[C]) get(partition uint32) (C, error) {
 }
 
 // close is called after the last get.
-func (p *pool[C]) close() {
+func (p *pool) close() {
 	for _, conn := range p.conns {
 		_ = conn.Close() // it has only read
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/logd-io/logd/internal/clients/cli"
 	"github.com/logd-io/logd/internal/clients/erase"
+	"github.com/logd-io/logd/internal/clients/leaderconn"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 
@@ -120,7 +121,7 @@ func Compact(ctx context.Context, env cli.Env, connect *cli.Connect, t *logv1.To
 	return nil
 }
 
-func (j *job) newCluster(leader *cli.LeaderClient) *Cluster {
+func (j *job) newCluster(leader *leaderconn.Client) *Cluster {
 	return &Cluster{
 		calls:  &erase.Cluster{Conn: leader.Conn(), Timeout: j.connect.Timeout, OnDelay: j.delayReporter()},
 		Topics: []Topic{}, Pending: []PendingMember{},

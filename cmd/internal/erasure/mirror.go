@@ -12,8 +12,8 @@ import (
 	"github.com/logd-io/logd/internal/base/wait"
 	"github.com/logd-io/logd/internal/clients/cli"
 	"github.com/logd-io/logd/internal/clients/erase"
+	"github.com/logd-io/logd/internal/clients/leaderconn"
 	"github.com/logd-io/logd/internal/wire/record"
-	"github.com/logd-io/logd/pkg/client"
 	"github.com/logd-io/logd/pkg/mirror"
 )
 
@@ -57,7 +57,7 @@ func (j *job) eraseInTarget(ctx context.Context, m openMirror, source *Cluster) 
 	if err != nil {
 		return nil, err
 	}
-	leader, err := j.dialTarget(ctx, m)
+	leader, err := j.dialTarget(m)
 	if err != nil {
 		return nil, err
 	}
@@ -158,19 +158,9 @@ func judgeCopies(copies []mirror.TopicStatus, s erase.Selection) (hasCopy bool, 
 	return hasCopy, delay, nil
 }
 
-// dialTarget connects to the first node of the target that responds.
-func (j *job) dialTarget(ctx context.Context, m openMirror) (_ *cli.LeaderClient, err error) {
+func (j *job) dialTarget(m openMirror) (*leaderconn.Client, error) {
 	to := m.Config.Mirror.To
 	certs := cli.Certs{CACert: to.TLS.CAFile, Cert: to.TLS.CertFile, Key: to.TLS.KeyFile, SPIFFERoles: cli.SPIFFERoles(strings.Join(m.Config.SPIFFERoles, ","))}
-	for _, address := range to.Addresses {
-		connect := &cli.Connect{Certs: certs, Address: address, Timeout: j.connect.Timeout}
-		err = connect.ToLeader(ctx, func(ctx context.Context, node *client.Client) error {
-			_, err := node.Servers(ctx)
-			return err
-		})
-		if err == nil {
-			return connect.DialLeader()
-		}
-	}
-	return nil, err
+	connect := &cli.Connect{Certs: certs, Address: to.Addresses[0], OtherAddresses: to.Addresses[1:], Timeout: j.connect.Timeout}
+	return connect.DialLeader()
 }

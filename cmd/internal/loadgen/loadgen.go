@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"io"
 	"math"
 	"sync"
 	"sync/atomic"
@@ -23,25 +24,25 @@ type Options struct {
 	Connections int           // at least one
 	Records     uint64        // 0: no limit
 	Duration    time.Duration // 0: ten seconds, or no limit if Records is set
+	NeedsLeader bool          // the connections follow the leader
 }
 
 // Bench is one benchmark. Its clock starts when Open returns.
 type Bench struct {
 	*stats
-	opt   Options
-	conns []*client.Client
+	opt     Options
+	conns   []*client.Client
+	closers []io.Closer // of conns
 }
 
 // Open connects. It makes one call, so that a wrong address is reported before the benchmark begins.
 func Open(ctx context.Context, connect *cli.Connect, opt Options) (*Bench, error) {
 	b := &Bench{opt: opt}
 	for range opt.Connections {
-		c, err := connect.DialWithCallTimeout()
-		if err != nil {
+		if err := b.connect(ctx, connect); err != nil {
 			b.Close()
 			return nil, err
 		}
-		b.conns = append(b.conns, c)
 	}
 	if _, err := b.conns[0].Servers(ctx); err != nil {
 		b.Close()
@@ -51,9 +52,29 @@ func Open(ctx context.Context, connect *cli.Connect, opt Options) (*Bench, error
 	return b, nil
 }
 
+// connect adds a connection.
+func (b *Bench) connect(ctx context.Context, connect *cli.Connect) error {
+	if b.opt.NeedsLeader {
+		leader, err := connect.FindLeader(ctx, connect.CallTimeout())
+		if err != nil {
+			return err
+		}
+		b.conns = append(b.conns, leader.Client)
+		b.closers = append(b.closers, leader)
+		return nil
+	}
+	server, err := connect.DialWithCallTimeout()
+	if err != nil {
+		return err
+	}
+	b.conns = append(b.conns, server)
+	b.closers = append(b.closers, server)
+	return nil
+}
+
 // Close closes the connections.
 func (b *Bench) Close() {
-	for _, c := range b.conns {
+	for _, c := range b.closers {
 		_ = c.Close() // all calls on it have ended
 	}
 }

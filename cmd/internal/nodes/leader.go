@@ -8,30 +8,55 @@ import (
 	"strings"
 
 	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/clients/leaderconn"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
+	"github.com/logd-io/logd/internal/wire/protocol"
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
-// onLeader asks the node at connect.Address for its view of the cluster, and runs the callback with that view and a
-// client for the leader. If there is no leader, or the leader has changed meanwhile, it retries until
-// connect.Timeout has passed.
-func onLeader(ctx context.Context, connect *cli.Connect, do func(context.Context, *nodev1.ClusterView, nodev1.NodeClient) error) error {
-	return connect.RetryWhileNotLeader(ctx, func(ctx context.Context) error {
-		view, err := View(ctx, connect)
+// leaderFunc is one attempt of an operation. view is the leader's own.
+type leaderFunc func(ctx context.Context, view *nodev1.ClusterView, leader nodev1.NodeClient) error
+
+// onLeader runs do on the leader. It waits for an election until connect.Timeout has passed.
+func onLeader(ctx context.Context, connect *cli.Connect, do leaderFunc) error {
+	return retryOnLeader(ctx, connect, apierr.CanRetry, do)
+}
+
+func retryOnLeader(ctx context.Context, connect *cli.Connect, canRetry func(error) bool, do leaderFunc) error {
+	leader, err := connect.DialLeader()
+	if err != nil {
+		return err
+	}
+	defer leader.Close()
+	ctx, cancel := context.WithTimeout(ctx, connect.Timeout)
+	defer cancel()
+	node := nodev1.NewNodeClient(leader.Conn())
+	return leader.Retry(ctx, canRetry, func(ctx context.Context) error {
+		view, err := clusterView(ctx, connect, node)
+		if err == nil {
+			err = checkLeads(view)
+		}
 		if err != nil {
 			return err
 		}
-		i := slices.IndexFunc(view.GetPeers(), func(p *nodev1.Peer) bool { return p.GetId() == view.GetLeaderId() && p.GetRpcAddr() != "" })
-		if i < 0 {
-			return fmt.Errorf("%s knows no leader; a majority of the nodes must be up, and a removed node hears from no leader: %w", view.GetNodeId(), apierr.NotLeader{Term: view.GetTerm()})
-		}
-		c, err := connect.At(view.GetLeaderId(), view.GetPeers()[i].GetRpcAddr()).Dial()
-		if err != nil {
-			return err
-		}
-		defer c.Close()
-		return do(ctx, view, nodev1.NewNodeClient(c.Conn()))
+		return do(ctx, view, node)
 	})
+}
+
+// checkLeads returns an error unless the view comes from a leader that this version works with.
+func checkLeads(view *nodev1.ClusterView) error {
+	i := slices.IndexFunc(view.GetPeers(), func(p *nodev1.Peer) bool { return p.GetId() == view.GetLeaderId() && p.GetRpcAddr() != "" })
+	switch {
+	case i < 0:
+		return fmt.Errorf("%s knows no leader; a majority of the nodes must be up, and a removed node hears from no leader: %w", view.GetNodeId(), apierr.NotLeader{Term: view.GetTerm()})
+	case view.GetLeaderId() != view.GetNodeId():
+		return apierr.NotLeader{Leader: view.GetLeaderId(), Address: view.GetPeers()[i].GetRpcAddr(), Term: view.GetTerm()}
+	}
+	err := protocol.CheckView(view)
+	if err != nil && view.GetFormat() > 0 && view.GetFormat() < protocol.Oldest {
+		return fmt.Errorf("%w; the cluster has format %d, so use the logd command of that release for the switch", err, view.GetFormat())
+	}
+	return err
 }
 
 // checkInConfiguration returns an error if the node id is not in the Raft configuration. The error lists the ids that
@@ -73,9 +98,13 @@ func Remove(ctx context.Context, connect *cli.Connect, id string, isForced bool)
 
 // Leave removes the node at connect.Address from the Raft configuration, and returns its id. If the node leads, it
 // transfers leadership first.
-func Leave(ctx context.Context, connect *cli.Connect) (id string, err error) {
+func Leave(ctx context.Context, connect *cli.Connect) (id string, _ error) {
+	own, err := View(ctx, connect)
+	if err != nil {
+		return "", err
+	}
+	id = own.GetNodeId()
 	err = onLeader(ctx, connect, func(ctx context.Context, view *nodev1.ClusterView, leader nodev1.NodeClient) error {
-		id = view.GetNodeId()
 		if err := checkInConfiguration(view, id); err != nil {
 			return err
 		}
@@ -101,26 +130,22 @@ func Leave(ctx context.Context, connect *cli.Connect) (id string, err error) {
 	return id, err
 }
 
-var errLeaderUnreachable = errors.New("this machine cannot connect to the leader")
-
 // TransferLeadership makes the node id the leader, and returns the new leader's id. If id is empty, the leader chooses.
 // If this machine cannot connect to the leader, it calls onForward, and the node at connect.Address forwards the request.
 func TransferLeadership(ctx context.Context, connect *cli.Connect, id string, onForward func(cause error)) (string, error) {
 	var resp *nodev1.TransferLeadershipResponse
-	err := onLeader(ctx, connect, func(ctx context.Context, view *nodev1.ClusterView, leader nodev1.NodeClient) (err error) {
+	canRetry := func(err error) bool { return apierr.CanRetry(err) && !isUnreachable(err) }
+	err := retryOnLeader(ctx, connect, canRetry, func(ctx context.Context, view *nodev1.ClusterView, leader nodev1.NodeClient) (err error) {
 		if id != "" {
 			if err := checkInConfiguration(view, id); err != nil {
 				return err
 			}
 		}
-		// Probe with a read. After a transfer without a response, forwarding could move leadership a second time.
-		if err := checkReachable(ctx, connect, leader); err != nil {
-			return fmt.Errorf("%w %s: %w", errLeaderUnreachable, view.GetLeaderId(), err)
-		}
 		resp, err = leader.TransferLeadership(ctx, &nodev1.TransferLeadershipRequest{TargetId: id})
 		return err
 	})
-	if errors.Is(err, errLeaderUnreachable) {
+	// Only a request that was never sent is forwarded. After one without a response, leadership could move a second time.
+	if isUnreachable(err) {
 		onForward(err)
 		resp, err = Call(ctx, connect, func(ctx context.Context, node nodev1.NodeClient) (*nodev1.TransferLeadershipResponse, error) {
 			return node.TransferLeadership(ctx, &nodev1.TransferLeadershipRequest{TargetId: id, PassOn: true})
@@ -129,14 +154,4 @@ func TransferLeadership(ctx context.Context, connect *cli.Connect, id string, on
 	return resp.GetLeaderId(), err
 }
 
-// checkReachable returns an error if the node does not respond within a third of the timeout. The short limit leaves
-// time for a fallback.
-func checkReachable(ctx context.Context, connect *cli.Connect, node nodev1.NodeClient) error {
-	ctx, cancel := context.WithTimeout(ctx, connect.Timeout/3)
-	defer cancel()
-	_, err := node.Stats(ctx, &nodev1.StatsRequest{})
-	if code := cli.Code(err); apierr.ReasonOf(err) == "" && (code == "Unavailable" || code == "DeadlineExceeded") {
-		return err
-	}
-	return nil // it has responded, even if with an error
-}
+func isUnreachable(err error) bool { return errors.As(err, new(*leaderconn.UnreachableError)) }

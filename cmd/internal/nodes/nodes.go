@@ -24,27 +24,34 @@ func Call[T any](ctx context.Context, connect *cli.Connect, call func(context.Co
 
 // View returns the cluster as a node sees it, with at least one peer.
 func View(ctx context.Context, connect *cli.Connect) (*nodev1.ClusterView, error) {
-	view, err := firstView(ctx, connect)
-	if err == nil && len(view.GetPeers()) == 0 {
-		return nil, errors.New("the node is in no cluster yet: run logd members -admin on its machine to see what it waits for")
-	}
-	return view, err
+	return Call(ctx, connect, func(ctx context.Context, node nodev1.NodeClient) (*nodev1.ClusterView, error) {
+		return clusterView(ctx, connect, node)
+	})
 }
 
-// firstView returns the first response of a node's watch, which comes at once.
-func firstView(ctx context.Context, connect *cli.Connect) (*nodev1.ClusterView, error) {
-	return Call(ctx, connect, func(ctx context.Context, node nodev1.NodeClient) (*nodev1.ClusterView, error) {
-		watch, err := node.WatchCluster(ctx, &nodev1.WatchClusterRequest{})
-		if err != nil {
-			return nil, AddTLSAdvice(connect, err)
-		}
-		view, err := watch.Recv()
-		switch cli.Code(err) {
-		case "Unimplemented", "PermissionDenied":
-			return nil, fmt.Errorf("%w; this needs a certificate of role admin, and the -address of a node (port 8400), not of a sidecar", err)
-		}
-		return view, AddTLSAdvice(connect, err)
-	})
+// clusterView is View on a connection.
+func clusterView(ctx context.Context, connect *cli.Connect, node nodev1.NodeClient) (*nodev1.ClusterView, error) {
+	view, err := FirstView(ctx, node)
+	switch code := cli.Code(err); {
+	case code == "Unimplemented", code == "PermissionDenied":
+		return nil, fmt.Errorf("%w; this needs a certificate of role admin, and the -address of a node (port 8400), not of a sidecar", err)
+	case err != nil:
+		return nil, AddTLSAdvice(connect, err)
+	case len(view.GetPeers()) == 0:
+		return nil, errors.New("the node is in no cluster yet: run logd members -admin on its machine to see what it waits for")
+	}
+	return view, nil
+}
+
+// FirstView returns the first response of a node's watch, which comes at once.
+func FirstView(ctx context.Context, node nodev1.NodeClient) (*nodev1.ClusterView, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	watch, err := node.WatchCluster(ctx, &nodev1.WatchClusterRequest{})
+	if err != nil {
+		return nil, err
+	}
+	return watch.Recv()
 }
 
 // AddTLSAdvice adds advice about TLS to err if the command has no certificates, since that is the likely cause.
@@ -99,7 +106,7 @@ func Peers(ctx context.Context, connect *cli.Connect) ([]Peer, error) {
 
 // askPeers asks each peer of the view for its state.
 func askPeers(ctx context.Context, connect *cli.Connect, view *nodev1.ClusterView) []Peer {
-	hasTopics := view.GetTopics() && !view.GetOffsetsArePositions()
+	hasTopics := !view.GetOffsetsArePositions()
 	out := make([]Peer, len(view.GetPeers()))
 	var wg sync.WaitGroup
 	for i, p := range view.GetPeers() {
@@ -143,7 +150,7 @@ func (p *Peer) fetchState(ctx context.Context, entry *cli.Connect) error {
 	lowest := stats.GetLowest()
 	next := stats.GetVisible()
 	if p.HasTopics { // then Stats reports positions; the offsets of "default" are in the peer's cluster view
-		view, err := firstView(ctx, connect)
+		view, err := Call(ctx, connect, FirstView)
 		if err != nil {
 			return err
 		}

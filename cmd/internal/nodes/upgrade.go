@@ -7,6 +7,7 @@ import (
 	"github.com/logd-io/logd/internal/clients/cli"
 	"github.com/logd-io/logd/internal/replica"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
+	"github.com/logd-io/logd/internal/wire/protocol"
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
@@ -47,44 +48,22 @@ func Upgrade(ctx context.Context, connect *cli.Connect, format uint32) error {
 
 func planUpgrade(ctx context.Context, connect *cli.Connect, view *nodev1.ClusterView, leader nodev1.NodeClient) (*nodev1.UpgradeResponse, error) {
 	plan, err := leader.Upgrade(ctx, &nodev1.UpgradeRequest{DryRun: true})
-	switch {
-	case cli.Code(err) == "Unimplemented":
-		return nil, fmt.Errorf("the version of %s, the leader, cannot switch formats: upgrade all nodes to v0.3.0 and run "+
-			"this command again, or stop all nodes and start them with this version", view.GetLeaderId())
-	case apierr.ReasonOf(err) == apierr.ReasonFailed && aimsAtIntermediateFormat(ctx, leader):
-		// Such a leader names only the members that lack its own format, and never itself.
+	if err == nil && plan.GetFormat() < protocol.Current {
 		return nil, refusalUnderOldLeader(ctx, connect, view)
-	case err != nil:
-		return nil, err
-	case plan.GetFormat() >= replica.Format, isStepToServedFormat(plan):
-		return plan, nil
 	}
-	return nil, refusalUnderOldLeader(ctx, connect, view)
-}
-
-// isStepToServedFormat reports whether a plan takes a cluster from a format that this version does not serve to the oldest one
-// that it does. A rolling upgrade needs that step before its first node of this version.
-func isStepToServedFormat(plan *nodev1.UpgradeResponse) bool {
-	return plan.GetPreviousFormat() < replica.OldestFormat && plan.GetFormat() == replica.OldestFormat
-}
-
-// aimsAtIntermediateFormat reports whether the leader's newest format lies between the oldest that this version serves and
-// this version's newest.
-func aimsAtIntermediateFormat(ctx context.Context, leader nodev1.NodeClient) bool {
-	stats, err := leader.Stats(ctx, &nodev1.StatsRequest{})
-	return err == nil && stats.GetFormat() > replica.OldestFormat && stats.GetFormat() < replica.Format
+	return plan, err
 }
 
 // refusalUnderOldLeader asks the members for their formats, and returns the error that a leader of this version would.
 func refusalUnderOldLeader(ctx context.Context, connect *cli.Connect, view *nodev1.ClusterView) error {
-	refusal := &replica.FormatError{Format: replica.Format}
+	refusal := &replica.FormatError{Format: protocol.Current}
 	for _, p := range askPeers(ctx, connect, view) {
 		switch {
 		case p.Leader:
 			refusal.Old = append(refusal.Old, p.ID+" (the leader)")
 		case p.SelfReport == nil:
 			refusal.Silent = append(refusal.Silent, p.ID)
-		case p.Format < replica.Format:
+		case p.Format < protocol.Current:
 			refusal.Old = append(refusal.Old, p.ID)
 		}
 	}

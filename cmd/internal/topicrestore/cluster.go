@@ -6,22 +6,16 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
-	"google.golang.org/grpc"
-
-	"github.com/logd-io/logd/internal/base/wait"
 	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/clients/leaderconn"
+	"github.com/logd-io/logd/internal/clients/mirrorcall"
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/machine"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/pkg/client"
 )
-
-// maxDescriptionBytes is the largest description that a node sends in one message.
-const maxDescriptionBytes = 16 << 20
 
 var (
 	errNewErasure = errors.New("nothing was changed: records of the topic have been erased since the restore showed its plan; add them to -erasures, and repeat the command")
@@ -31,7 +25,7 @@ var (
 // cluster calls the leader of the cluster that gets the topic, or the private node.
 type cluster struct {
 	connect *cli.Connect
-	leader  *cli.LeaderClient
+	leader  *leaderconn.Client
 	id      string   // "" before the first description
 	nodes   []string // their addresses, as of the last description
 }
@@ -52,31 +46,16 @@ func (c *cluster) close() { _ = c.leader.Close() } // nothing is in flight
 
 // call repeats an idempotent call across a change of the leader.
 func (c *cluster) call(ctx context.Context, do func(context.Context) error) error {
-	backoff := wait.Backoff{Min: 10 * time.Millisecond, Max: 500 * time.Millisecond}
-	var failingSince time.Time
-	for {
-		attempt, cancel := context.WithTimeout(ctx, c.connect.Timeout)
-		err := do(attempt)
-		cancel()
-		if err == nil || !c.isTransient(err) {
-			return err
-		}
-		if failingSince.IsZero() {
-			failingSince = time.Now()
-		}
-		if time.Since(failingSince) > c.connect.Timeout || wait.Sleep(ctx, backoff.Next()) != nil {
-			return err
-		}
-	}
+	return c.leader.Retry(ctx, c.canRetry, func(ctx context.Context) error {
+		ctx, cancel := context.WithTimeout(ctx, c.connect.Timeout)
+		defer cancel()
+		return do(ctx)
+	})
 }
 
-func (c *cluster) isTransient(err error) bool {
-	switch apierr.ReasonOf(err) {
-	case apierr.ReasonNotLeader, apierr.ReasonDraining, apierr.ReasonBehind, apierr.ReasonNotSent, apierr.ReasonOutcomeUnknown, apierr.ReasonOverloaded:
-		return true
-	}
+func (c *cluster) canRetry(err error) bool {
 	// Until the cluster has responded once, a failed connection probably means a wrong address.
-	return c.id != "" && !apierr.Answered(err) && !client.RefusedByTLS(err)
+	return apierr.CanRetryIdempotent(err) && (c.id != "" || apierr.Answered(err))
 }
 
 // description is the cluster with the partitions of one topic and of its dead letters, sorted by their stored names.
@@ -88,11 +67,9 @@ func (c *cluster) describe(ctx context.Context, topic string) (*description, err
 }
 
 func (c *cluster) describeWith(ctx context.Context, req *nodev1.DescribeRequest) (*description, error) {
-	req.Format = entry.NewestFormat
-	req.QueueDetail = nodev1.QueueDetail_QUEUE_DETAIL_HEADS
 	var d description
 	err := c.call(ctx, func(ctx context.Context) (err error) {
-		d.Description, err = nodev1.NewMirrorClient(c.leader.Conn()).Describe(ctx, req, grpc.MaxCallRecvMsgSize(maxDescriptionBytes))
+		d.Description, err = mirrorcall.Pager{}.Describe(ctx, nodev1.NewMirrorClient(c.leader.Conn()), req)
 		return err
 	})
 	switch {
@@ -100,10 +77,6 @@ func (c *cluster) describeWith(ctx context.Context, req *nodev1.DescribeRequest)
 		return nil, fmt.Errorf("%w\nA restore needs the address of a node, and not of a proxy. For logd serve or logd dev, give -data-dir", err)
 	case err != nil:
 		return nil, err
-	case d.GetFormat() < entry.Format5:
-		return nil, fmt.Errorf("logd topic restore needs format 5, and the cluster is in format %d: upgrade all nodes and proxies, and run logd operator upgrade", d.GetFormat())
-	case req.GetErasuresOf() != "" && d.GetLastErasure() == nil:
-		return nil, errors.New("the leader's version has no logd topic restore; upgrade all nodes")
 	}
 	slices.SortFunc(d.GetTopics(), func(a, b *nodev1.MirrorTopic) int { return strings.Compare(a.GetName(), b.GetName()) })
 	c.id = d.GetClusterId()

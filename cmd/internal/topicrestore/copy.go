@@ -21,6 +21,9 @@ func (j *job) copy(ctx context.Context) error {
 		return err
 	}
 	defer m.Close()
+	if dial := j.cluster.connect.Dialer; dial != nil {
+		m.SetDialer(dial)
+	}
 	progress := cli.ShowProgress(j.env, func() string { return fmt.Sprintf("copying: %d offsets left", m.Last().LagRecords) })
 	err = m.CatchUp(ctx)
 	progress.Stop()

@@ -48,12 +48,12 @@ func (j *job) startNode(ctx context.Context) (err error) {
 	if _, err := os.Stat(j.nodeFile(dataDir)); err != nil {
 		return fmt.Errorf("the work directory has lost the imported topic: %w; end the restore with -abort, and begin again in another -work-dir", err)
 	}
-	j.node, err = openNode(j.dir.file(nodeDir))
+	j.node, err = openNode(j.dir.file(nodeDir), j.Listen)
 	if err == nil {
 		err = j.node.awaitReady(ctx)
 	}
 	if err == nil {
-		err = j.node.dial(ctx)
+		err = j.node.dial(ctx, j.cluster.connect.Dialer)
 	}
 	if err != nil {
 		return fmt.Errorf("start the private node in %s: %w", j.dir.file(nodeDir), err)
@@ -75,7 +75,10 @@ func (j *job) stopNode() error {
 	return err
 }
 
-func openNode(dir string) (*privateNode, error) {
+func openNode(dir string, listen func(network, address string) (net.Listener, error)) (*privateNode, error) {
+	if listen == nil {
+		listen = net.Listen
+	}
 	c := config.DefaultNode()
 	c.DataDir = filepath.Join(dir, dataDir)
 	c.BindAddr = loopback
@@ -94,9 +97,10 @@ func openNode(dir string) (*privateNode, error) {
 	}
 	n.agent, err = agent.Open(c, agent.Deps{
 		Standalone: true, IsPassive: true,
-		Listen: func(network, _ string) (net.Listener, error) { return net.Listen(network, anyPort) },
+		Listen: func(network, _ string) (net.Listener, error) { return listen(network, anyPort) },
 		OpenAdmin: func(o telemetry.AdminOptions) (*telemetry.Admin, error) {
 			o.Address = anyPort
+			o.Listen = listen
 			return telemetry.OpenAdmin(o)
 		},
 	})
@@ -139,9 +143,9 @@ func (n *privateNode) awaitReady(ctx context.Context) error {
 	})
 }
 
-func (n *privateNode) dial(ctx context.Context) (err error) {
+func (n *privateNode) dial(ctx context.Context, dialer func(context.Context, string) (net.Conn, error)) (err error) {
 	certs := cli.Certs{CACert: n.admin.CAFile, Cert: n.admin.CertFile, Key: n.admin.KeyFile}
-	n.calls, err = dialCluster(ctx, &cli.Connect{Address: n.agent.Addr(), Timeout: nodeTimeout, Certs: certs})
+	n.calls, err = dialCluster(ctx, &cli.Connect{Address: n.agent.Addr(), Timeout: nodeTimeout, Certs: certs, Dialer: dialer})
 	return err
 }
 

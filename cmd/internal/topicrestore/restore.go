@@ -8,6 +8,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"time"
 
 	"github.com/google/uuid"
@@ -34,6 +35,8 @@ type Options struct {
 	Approve func(*Plan) error
 	// OnStep is called before each step, and may be nil.
 	OnStep func(Step)
+	// Listen replaces net.Listen for the private node, for tests in virtual time. It may be nil.
+	Listen func(network, address string) (net.Listener, error)
 }
 
 // name returns the topic's name in the cluster.

@@ -42,6 +42,10 @@ type Connect struct {
 	Token, TokenFile string        // the file has priority
 	Timeout          time.Duration // limit for one call and, on a stream of produces, for the next response
 
+	OtherAddresses []string // DialLeader tries these after Address
+	// Dialer replaces the operating system's network, for tests in virtual time. It may be nil.
+	Dialer func(ctx context.Context, address string) (net.Conn, error)
+
 	nodeID, nodeAddress string // set by At: the node to call instead of the server at Address
 
 	readToken sync.Once // replaces Token and sets tokenErr
@@ -114,15 +118,25 @@ func (c *Certs) load(alpn string) (*tls.Config, error) {
 	if c.CACert == "" || c.Cert == "" || c.Key == "" {
 		return nil, Usagef("mutual TLS needs all of -ca-cert, -cert and -key (LOGD_CACERT, LOGD_CERT, LOGD_KEY)")
 	}
-	mapping, err := c.SPIFFERoles.Mapping()
-	if err != nil {
-		return nil, err
-	}
-	source, err := mapping.Load(tlsconf.Files{CA: c.CACert, Cert: c.Cert, Key: c.Key})
+	source, err := c.source()
 	if err != nil {
 		return nil, err
 	}
 	return source.Client(alpn, "", ""), nil
+}
+
+func (c *Certs) source() (*tlsconf.Source, error) {
+	mapping, err := c.SPIFFERoles.Mapping()
+	if err != nil {
+		return nil, err
+	}
+	return mapping.Load(tlsconf.Files{CA: c.CACert, Cert: c.Cert, Key: c.Key})
+}
+
+// IsAdmin reports whether the command has a certificate of role admin.
+func (c *Certs) IsAdmin() bool {
+	source, err := c.source()
+	return err == nil && source.Identity().Role == tlsconf.RoleAdmin
 }
 
 // Dial returns the client. It connects at the first call.
@@ -130,18 +144,16 @@ func (c *Connect) Dial() (*client.Client, error) { return c.dial() }
 
 func (c *Connect) dial(opts ...grpc.DialOption) (*client.Client, error) {
 	opts = append(opts, grpc.WithStreamInterceptor(responseTimeoutInterceptor(c.Timeout)))
-	switch {
-	case c.nodeAddress == "":
+	if c.nodeAddress == "" {
 		return c.newClient(c.Address, opts...)
-	case c.Cert == "" || isUnix(c.nodeAddress): // the server is a proxy, which has no tunnels
-		return c.newClient(c.nodeAddress, opts...)
 	}
-	route := tunnel.Route{
-		NodeID: c.nodeID, Address: c.nodeAddress, Entry: c.withDefault(c.Address), NewClient: c.newClient,
-		Timeout: cmp.Or(c.Timeout, defaultTimeout) / 3 * 2, // ends before the call does, so that the call reports the cause
-	}
-	return route.Dial(opts...)
+	return tunnel.Route{
+		NodeID: c.nodeID, Address: c.nodeAddress, Entry: c.withDefault(c.Address), Timeout: c.connectTimeout(), NewClient: c.newClient, Dialer: c.Dialer,
+	}.Dial(opts...)
 }
+
+// connectTimeout limits connecting to a node. It ends before the call does, so that the call reports the cause.
+func (c *Connect) connectTimeout() time.Duration { return cmp.Or(c.Timeout, defaultTimeout) / 3 * 2 }
 
 // newClient returns a client that connects straight to address.
 func (c *Connect) newClient(address string, opts ...grpc.DialOption) (*client.Client, error) {
@@ -158,7 +170,9 @@ func (c *Connect) newClient(address string, opts ...grpc.DialOption) (*client.Cl
 		credentials = client.WithTokenFile(c.TokenFile)
 	}
 	own := []grpc.DialOption{credentials}
-	if c.Cert != "" && !isUnix(address) { // it may be a node's forwarded port
+	if c.Dialer != nil {
+		own = append(own, grpc.WithContextDialer(c.Dialer))
+	} else if c.Cert != "" && !isUnix(address) { // it may be a node's forwarded port
 		own = append(own, grpc.WithContextDialer(linger.Dial))
 	}
 	return client.Dial(address, conf, append(own, opts...)...)
@@ -219,7 +233,7 @@ func isUnix(address string) bool {
 // machine, its clients connect through that server.
 func (c *Connect) At(id, address string) *Connect {
 	token, err := c.token()
-	at := &Connect{Certs: c.Certs, Address: c.Address, Token: token, Timeout: c.Timeout, nodeID: id, nodeAddress: address, tokenErr: err}
+	at := &Connect{Certs: c.Certs, Address: c.Address, Token: token, Timeout: c.Timeout, Dialer: c.Dialer, nodeID: id, nodeAddress: address, tokenErr: err}
 	if isRenewable(c.TokenFile) {
 		at.TokenFile = c.TokenFile
 	}

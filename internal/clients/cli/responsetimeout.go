@@ -12,14 +12,16 @@ import (
 	"github.com/logd-io/logd/pkg/client"
 )
 
-// DialWithCallTimeout is Dial, but limits each unary call to c.Timeout. It suits long work that mixes calls and streams.
-func (c *Connect) DialWithCallTimeout(opts ...grpc.DialOption) (*client.Client, error) {
-	return c.dial(append(opts, grpc.WithChainUnaryInterceptor(
-		func(ctx context.Context, method string, req, res any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-			ctx, cancel := context.WithTimeout(ctx, c.Timeout)
-			defer cancel()
-			return invoke(ctx, method, req, res, conn, opts...)
-		}))...)
+// DialWithCallTimeout is Dial with CallTimeout.
+func (c *Connect) DialWithCallTimeout() (*client.Client, error) { return c.dial(c.CallTimeout()) }
+
+// CallTimeout limits each unary call to c.Timeout. It suits long work that mixes calls and streams.
+func (c *Connect) CallTimeout() grpc.DialOption {
+	return grpc.WithChainUnaryInterceptor(func(ctx context.Context, method string, req, res any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+		ctx, cancel := context.WithTimeout(ctx, c.Timeout)
+		defer cancel()
+		return invoke(ctx, method, req, res, conn, opts...)
+	})
 }
 
 // responseTimeoutInterceptor returns an interceptor that fails a stream of requests if a request is outstanding and no

@@ -38,7 +38,7 @@ const headStart = 300 * time.Millisecond
 const (
 	noRoute = "no route to node "
 	// Unsupported is part of the error if the entry has no tunnels.
-	Unsupported = "it is a proxy, or its version cannot relay to other nodes: upgrade the nodes, or run the command where their addresses work"
+	Unsupported = "it is a proxy, which does not relay to nodes: give the address of a node, or run the command where their addresses work"
 )
 
 // Route describes both ways to a node.
@@ -49,6 +49,8 @@ type Route struct {
 	Timeout time.Duration // limits one attempt to connect
 	// NewClient returns an ordinary client with the caller's certificate. It applies opts last.
 	NewClient func(address string, opts ...grpc.DialOption) (*client.Client, error)
+	// Dialer replaces the operating system's network, for tests in virtual time. It may be nil. NewClient must use it too.
+	Dialer func(ctx context.Context, address string) (net.Conn, error)
 }
 
 // Dial returns a client of the node. It connects at its first call, and chooses the way anew for each connection.
@@ -111,11 +113,13 @@ func (r Route) connectDirectly(ctx context.Context) (net.Conn, error) {
 		return nil, errors.New("another node responds there: " + id)
 	}
 	// Dial the IP address that has responded. Another lookup of the name could lead to another node.
+	if r.Dialer != nil {
+		return r.Dialer(ctx, server.Addr.String())
+	}
 	return linger.Dial(ctx, server.Addr.String())
 }
 
-// Identify returns the id of the node that c talks to, and the servers that it lists. The id is empty for a proxy,
-// and for a node without tunnels.
+// Identify returns the id of the node that c talks to, and the servers that it lists. The id is empty for a proxy.
 func Identify(ctx context.Context, c *client.Client, opts ...grpc.CallOption) (id string, _ []*logv1.Server, _ error) {
 	var header metadata.MD
 	resp, err := logv1.NewLogClient(c.Conn()).GetServers(ctx, &logv1.GetServersRequest{}, append(opts, grpc.Header(&header))...)
