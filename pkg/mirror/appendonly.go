@@ -1,10 +1,13 @@
 package mirror
 
-import nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
+import (
+	"github.com/logd-io/logd/internal/wire/apiconf"
+	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
+)
 
 // hasOutdatedAppendOnlyFrom reports whether the source has cleared append_only and set it again since the last binding.
 func (p *pair) hasOutdatedAppendOnlyFrom() bool {
-	return p.target.GetAppendOnly() && p.source.GetAppendOnlyFrom() > p.target.GetAppendOnlyFrom()
+	return apiconf.FromNode(p.target).AppendOnly && p.source.GetAppendOnlyFrom() > p.target.GetAppendOnlyFrom()
 }
 
 // agreesOnAppendOnly reports whether the topics of a message are append-only just as the survey has seen them. Otherwise
@@ -19,13 +22,13 @@ func (c *comparison) agreesOnAppendOnly(resp *nodev1.ReadResponse) bool {
 	isAnnounced := map[uint64]bool{}
 	for _, t := range resp.GetTopics() {
 		was := surveyed(t.GetName())
-		if t.GetAppendOnly() != was.GetAppendOnly() || t.GetAppendOnlyFrom() != was.GetAppendOnlyFrom() {
+		if apiconf.FromNode(t).AppendOnly != apiconf.FromNode(was).AppendOnly || t.GetAppendOnlyFrom() != was.GetAppendOnlyFrom() {
 			return false
 		}
 		isAnnounced[t.GetId()] = true
 	}
 	for _, b := range resp.GetBatches() {
-		if surveyed(b.GetTopic()).GetAppendOnly() && !isAnnounced[b.GetTopicId()] {
+		if apiconf.FromNode(surveyed(b.GetTopic())).AppendOnly && !isAnnounced[b.GetTopicId()] {
 			return false
 		}
 	}

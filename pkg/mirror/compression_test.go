@@ -5,6 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/wire/apiconf"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -18,11 +19,11 @@ func TestCompressionIsCopied(t *testing.T) {
 	must(events.Produce(ctx, &logv1.Record{Value: make([]byte, 64<<10)}))
 	require.Empty(t, mirrorOnce(a, b).Problems)
 	require.NoError(t, checkEqual(a, b, "events"))
-	require.EqualValues(t, record.Zstd, b.copyOf("events").GetCompression())
+	require.EqualValues(t, record.Zstd, apiconf.FromNode(b.copyOf("events")).Compression)
 
 	a.alterKafka("events", "compression.type", "producer")
 	mirrorOnce(a, b)
-	require.Zero(t, b.copyOf("events").GetCompression())
+	require.Zero(t, apiconf.FromNode(b.copyOf("events")).Compression)
 }
 
 // If the mirror expected other settings than the target stores, it would send the binding again after each survey.

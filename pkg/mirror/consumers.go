@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/logd-io/logd/internal/replica/state/entry"
+	"github.com/logd-io/logd/internal/wire/apiconf"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/internal/wire/record"
 )
@@ -167,7 +168,7 @@ func (m *Mirror) createDeadLetterTopics(ctx context.Context, c *comparison) erro
 		if exists[dead] || !slices.ContainsFunc(slices.Collect(maps.Keys(consumers)), func(c record.Consumer) bool { return c.Queue }) {
 			continue
 		}
-		if base, partition, _ := record.SplitPartition(dead); t.GetPartitions() > 1 {
+		if base, partition, _ := record.SplitPartition(dead); apiconf.FromNode(t).Partitions > 1 {
 			dead = record.PartitionName(base, partition)
 		}
 		if err := m.target.call(ctx, callTimeout, func(ctx context.Context, leader nodev1.MirrorClient) error {

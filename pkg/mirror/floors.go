@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/logd-io/logd/internal/replica/state/entry"
+	"github.com/logd-io/logd/internal/wire/apiconf"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/internal/wire/record"
 )
@@ -107,7 +108,7 @@ func (c *comparison) floorsOf(snapshot *comparison) (floors []entry.Binding) {
 			// With a higher floor, the target could delete jobs that its queues do not know yet (R6).
 			continue
 		}
-		if p.target.GetFilling() || t.GetKeepUnfinished() && t.GetLowest() != p.target.GetOrigin().GetLowest() {
+		if p.target.GetFilling() || apiconf.FromNode(t).KeepUnfinished && t.GetLowest() != p.target.GetOrigin().GetLowest() {
 			floors = append(floors, entry.Binding{Name: p.name, SourceID: t.GetId(), TargetID: p.target.GetId(), Lowest: record.Offset(t.GetLowest())})
 		}
 	}

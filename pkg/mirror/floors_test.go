@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 
+	"github.com/logd-io/logd/internal/wire/apiconf"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/pkg/client"
 )
@@ -116,7 +117,7 @@ func TestAJobDueNextYearRunsInThePromotedTarget(t *testing.T) {
 	}
 	for _, s := range []*site{b, c} {
 		copied := s.copyOf("in")
-		require.True(t, copied.GetKeepUnfinished() && copied.GetRetainBytes() == 1<<30 && !copied.GetFilling(), "%v", copied)
+		require.True(t, apiconf.FromNode(copied).KeepUnfinished && apiconf.FromNode(copied).RetainSize == 1<<30 && !copied.GetFilling(), "%v", copied)
 		require.Empty(t, must(s.records("in")), "only queues read pinned records")
 		requireEqualQueues(a, s)
 	}
@@ -201,5 +202,5 @@ func TestACopyHasItsSize(t *testing.T) {
 	a.produce("sized", 1)
 	require.Empty(t, mirrorOnce(a, b).Problems)
 	require.NoError(t, checkEqual(a, b, "in"))
-	require.EqualValues(t, 1<<30, b.copyOf("sized").GetRetainBytes())
+	require.EqualValues(t, 1<<30, apiconf.FromNode(b.copyOf("sized")).RetainSize)
 }

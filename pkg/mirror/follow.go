@@ -11,6 +11,7 @@ import (
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/base/wait"
 	"github.com/logd-io/logd/internal/replica/state/entry"
+	"github.com/logd-io/logd/internal/wire/apiconf"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 )
@@ -179,7 +180,7 @@ func (s *session) openStream(ctx context.Context) (nodev1.Mirror_ReadPagesClient
 			if rule := p.gapRule(); rule != nodev1.GapRule_GAP_RULE_UNSPECIFIED {
 				put(&s.read.Gaps, p.source.GetId(), rule)
 			}
-			if p.source.GetKeys() != 0 {
+			if apiconf.FromNode(p.source).Keys != 0 {
 				put(&s.read.Cleans, p.source.GetId(), p.clean())
 			}
 		}
@@ -215,6 +216,8 @@ func (s *session) write(ctx context.Context, resp *nodev1.ReadResponse, more inb
 		for _, t := range resp.GetTopics() {
 			b := (&pair{name: t.GetName(), source: t}).binding()
 			switch p := s.current.find(t.GetName()); {
+			case s.current.losesNulls(t): // a restore has brought the topic since the last survey
+				return errReplan
 			case s.current.isFlowing(t) && p.knows(t.GetCompaction()): // a survey has bound it
 				continue
 			case s.current.isFlowing(t): // the retention period in the stream may be outdated

@@ -22,6 +22,7 @@ func tombstonesOf(t *nodev1.MirrorTopic) entry.SourceTombstones {
 	k := t.GetCompaction()
 	return entry.SourceTombstones{
 		NullsEnd: record.Offset(k.GetNullsEnd()), MinHorizon: record.Offset(k.GetMinHorizon()), ErasedEnd: record.Offset(k.GetErasedEnd()),
+		KeptNullsEnd: record.Offset(k.GetKeptNullsEnd()),
 	}
 }
 
@@ -31,7 +32,21 @@ func (p *pair) hasOutdatedTombstones() bool {
 	target := tombstonesOf(p.target)
 	next := record.Offset(p.target.GetNext())
 	lacksErasure := target.ErasedEnd < source.ErasedEnd && source.ErasedEnd <= next
-	return lacksErasure || target.NullsEnd < min(source.NullsEnd, next) || target.MinHorizon < source.MinHorizon
+	lacksKeptNulls := max(target.KeptNullsEnd, target.NullsEnd) < source.KeptNullsEnd // below NullsEnd they are tombstones by now
+	return lacksErasure || lacksKeptNulls || target.NullsEnd < min(source.NullsEnd, next) || target.MinHorizon < source.MinHorizon
+}
+
+// losesNulls reports whether the target would take null values of a source's topic for tombstones, and delete their keys.
+func (c *comparison) losesNulls(t *nodev1.MirrorTopic) bool {
+	return t.GetCompaction().GetKeptNullsEnd() > 0 && c.target.GetFormat() < entry.Format6
+}
+
+// stopForNulls keeps all bindings and records from a copy that would lose null values.
+func (c *comparison) stopForNulls(p *pair) {
+	mayBeBound := p.state == New || p.state == Outdated || p.state == Gap || p.isFlowing()
+	if mayBeBound && stateOf(c.link) != entry.Promote && c.losesNulls(p.source) {
+		p.stop(Refused, "its null values from before format 5 need format 6: run logd operator upgrade in the target")
+	}
 }
 
 // clean returns the Origin.Clean that the copy has after this survey.

@@ -99,6 +99,7 @@ func compare(source, target *nodev1.Description, link *nodev1.MirrorLink, matche
 		if seal := otherLink(target, link.GetPeer(), entry.Seal, name); seal != nil && takesRecords {
 			p.stop(Refused, "the target is sealed for cluster %[1]s: if that one is gone, run logd mirror unseal -cluster %[1]s with the target as its source", seal.GetPeer())
 		}
+		c.stopForNulls(p)
 		c.stopWithFirstPartition(p)
 		if p.state != "" {
 			c.pairs = append(c.pairs, p)
@@ -137,7 +138,7 @@ func (p *pair) stop(state State, format string, args ...any) {
 	p.state = state
 	p.problem = fmt.Sprintf("topic %q: ", p.name) + fmt.Sprintf(format, args...)
 	advisesDeletion := state == Foreign || state == Recreated || state == Outdated
-	if advisesDeletion && p.target.GetAppendOnly() {
+	if advisesDeletion && apiconf.FromNode(p.target).AppendOnly {
 		p.problem += "; a deletion first needs logd topic set -append-only=false in the target"
 	}
 }
@@ -207,8 +208,8 @@ func (c *comparison) classifyNew(p *pair) {
 		// Appending to the target's own records would mix two histories in one topic.
 		p.stopForeign(min(dst.GetLowest(), dst.GetNext()-1))
 	case src == nil:
-	case dst.GetPartitions() > src.GetPartitions():
-		p.stop(Foreign, "it has %d partitions in the target, and %d in the source: delete the topic in the target", dst.GetPartitions(), max(src.GetPartitions(), 1))
+	case apiconf.FromNode(dst).Partitions > apiconf.FromNode(src).Partitions:
+		p.stop(Foreign, "it has %d partitions in the target, and %d in the source: delete the topic in the target", apiconf.FromNode(dst).Partitions, max(apiconf.FromNode(src).Partitions, 1))
 	case dst.GetNext() > src.GetNext():
 		p.stop(Foreign, "the target has started it at offset %d, and the source ends at %d", dst.GetNext(), src.GetNext())
 	case src.GetId() >= c.link.GetNextTopicId(), dst.GetNext() > 0:

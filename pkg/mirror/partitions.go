@@ -24,7 +24,7 @@ func (c *comparison) stopWithFirstPartition(p *pair) {
 
 // awaitsGrowth reports whether p is partition 0 of a copy with too few partitions. The target's quota may have refused them.
 func (p *pair) awaitsGrowth() bool {
-	return record.BaseTopic(p.name) == p.name && p.target.GetPartitions() < p.source.GetPartitions()
+	return record.BaseTopic(p.name) == p.name && apiconf.FromNode(p.target).Partitions < apiconf.FromNode(p.source).Partitions
 }
 
 func kafkaSettingsOf(t *nodev1.MirrorTopic) record.KafkaSettings {

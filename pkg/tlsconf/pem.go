@@ -119,7 +119,7 @@ func readFile(label, path string) ([]byte, *FileError) {
 	if path == "" {
 		return nil, &FileError{label, errors.New("no path given")}
 	}
-	b, err := files.ReadText(path, files.MaxText)
+	b, err := files.ReadPEM(path)
 	if err != nil {
 		return nil, &FileError{path, fmt.Errorf("read %s: %w", label, files.Cause(err))}
 	}

@@ -167,7 +167,7 @@ func (b *job) makePlan(ctx context.Context) (transient bool, err error) {
 	b.topics = nil
 	for _, t := range b.plan.GetTopics() {
 		b.topics = append(b.topics, exportTopic(t))
-		b.hasKeys = b.hasKeys || t.GetKeys() != 0
+		b.hasKeys = b.hasKeys || apiconf.FromNode(t).Keys != 0
 	}
 	if err := export.Narrow(b.topics, b.From, b.To); err != nil {
 		return false, err
@@ -206,6 +206,7 @@ func exportTopic(t *nodev1.BackupTopic) export.Topic {
 		LargestPart:    t.GetLargestPart(),
 
 		EndsWithErasedKey: t.GetEndsWithErasedKey(),
+		KeepsNulls:        t.GetKeepsNulls(),
 		HasTransactions:   t.GetHasTransactions(),
 	}
 }

@@ -46,8 +46,8 @@ func (c *clusterFiles) check(needed ...string) error {
 	if slices.Contains(c.Unmade, caDir) {
 		return nil
 	}
-	cert, certErr := files.ReadText(c.caFile(), files.MaxText)
-	key, err := files.ReadText(c.caKey, files.MaxText)
+	cert, certErr := files.ReadPEM(c.caFile())
+	key, err := files.ReadPEM(c.caKey)
 	if err = errors.Join(certErr, err); err == nil {
 		_, err = tls.X509KeyPair(cert, key)
 	}
@@ -166,7 +166,7 @@ func (c *clusterFiles) writeCertificate(dir, name string, holder tlsconf.Identit
 func (c *clusterFiles) caFile() string { return filepath.Join(c.dir, caDir, "ca.pem") }
 
 func copyFile(from, to string) error {
-	text, err := files.ReadText(from, files.MaxText)
+	text, err := files.ReadPEM(from)
 	if err != nil {
 		return err
 	}

@@ -122,7 +122,7 @@ func (c *clusterFiles) trustedFiles() []string {
 
 func (c *clusterFiles) readTrusted() (bundle []byte, _ error) {
 	for _, file := range c.trustedFiles() {
-		text, err := files.ReadText(file, files.MaxText)
+		text, err := files.ReadPEM(file)
 		if err != nil {
 			return nil, err
 		}
@@ -159,10 +159,10 @@ func (c *clusterFiles) readKeyPair(h holder) (pair keyPair, err error) {
 	if err != nil {
 		return keyPair{}, err
 	}
-	pair.cert, err = files.ReadText(paths.Cert, files.MaxText)
+	pair.cert, err = files.ReadPEM(paths.Cert)
 	if err != nil {
 		return keyPair{}, err
 	}
-	pair.key, err = files.ReadText(paths.Key, files.MaxText)
+	pair.key, err = files.ReadPEM(paths.Key)
 	return pair, err
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/logd-io/logd/internal/clients/cli"
 	"github.com/logd-io/logd/internal/clients/erase"
 	"github.com/logd-io/logd/internal/replica/state/entry"
+	"github.com/logd-io/logd/internal/wire/apiconf"
 	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/internal/wire/recordjson"
 )
@@ -202,7 +203,7 @@ func (j *job) selections(imported *description) (all []selection, _ error) {
 		case e.offsets == nil:
 			byKey = append(byKey, selection{erase.Selection{Topic: name, Key: e.key}, e.line})
 			continue
-		case e.partition == nil && imported.row(j.name()).GetPartitions() > 1:
+		case e.partition == nil && apiconf.FromNode(imported.row(j.name())).Partitions > 1:
 			return nil, fmt.Errorf(`-erasures: line %d: topic %q has several partitions, so "offsets" need a "partition"`, e.line, j.Topic)
 		}
 		partition := *cmp.Or(e.partition, new(0))

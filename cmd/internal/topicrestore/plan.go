@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/internal/replica/offline"
+	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/wire/apiconf"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/internal/wire/record"
@@ -72,6 +73,9 @@ func (j *job) makePlan(ctx context.Context) (*Plan, error) {
 	if err := j.noteLastErasure(ctx, p); err != nil {
 		return nil, err
 	}
+	if err := j.checkNulls(ctx, d); err != nil {
+		return nil, err
+	}
 	if err := j.noteReturns(ctx, p); err != nil {
 		return nil, err
 	}
@@ -109,6 +113,20 @@ func (j *job) noteLastErasure(ctx context.Context, p *Plan) error {
 	}
 	return fmt.Errorf("-no-erasures is refused: %s, and the source is from %s. List the erasures since then in a file for -erasures, which may be empty",
 		finding, p.SourceTime.Format(offline.PointTimeLayout))
+}
+
+// checkNulls refuses a topic whose null values the cluster would take for tombstones. The copy would stop for them too, but
+// only after the restore has deleted the present topic.
+func (j *job) checkNulls(ctx context.Context, target *description) error {
+	imported, err := j.imported(ctx)
+	if err != nil {
+		return err
+	}
+	keepsNulls := func(t *nodev1.MirrorTopic) bool { return t.GetCompaction().GetKeptNullsEnd() > 0 }
+	if target.GetFormat() < entry.Format6 && slices.ContainsFunc(imported.GetTopics(), keepsNulls) {
+		return fmt.Errorf("nothing was changed: topic %q has null values from before format 5, which need format 6: run logd operator upgrade first", j.Topic)
+	}
+	return nil
 }
 
 func (j *job) noteReturns(ctx context.Context, p *Plan) error {

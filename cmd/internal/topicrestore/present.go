@@ -14,6 +14,7 @@ import (
 	"github.com/logd-io/logd/internal/base/wait"
 	"github.com/logd-io/logd/internal/clients/cli"
 	"github.com/logd-io/logd/internal/replica/state/entry"
+	"github.com/logd-io/logd/internal/wire/apiconf"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/internal/wire/topiclist"
@@ -78,7 +79,7 @@ func (j *job) obstacleOf(ctx context.Context, t *nodev1.MirrorTopic) (string, er
 		return "is protected: remove it from topics.protect on every node and reload", err
 	case t.GetDeclared():
 		return "has a topic block in the configuration: remove that on every node and reload", err
-	case t.GetAppendOnly():
+	case apiconf.FromNode(t).AppendOnly:
 		return "is append-only: end that with logd topic set -append-only=false", err
 	}
 	return "", err

@@ -82,17 +82,6 @@ func (s currentSource) Offsets(ctx context.Context, unixNano *int64) (*logv1.Top
 	return got, nil
 }
 
-// AsPlainRead returns req as a request of Keys.Read, which older servers have too, or nil if it needs Keys.ReadRange.
-func AsPlainRead(req *logv1.ReadKeyRangeRequest) *logv1.ReadKeyRequest {
-	if req.Until != nil || req.GetNewestFirst() {
-		return nil
-	}
-	return &logv1.ReadKeyRequest{
-		Topic: req.GetTopic(), Key: req.GetKey(), Linearizable: req.GetLinearizable(), TopicId: req.GetTopicId(),
-		Offset: req.GetOffset(), Limit: req.GetLimit(), WithDeleted: req.GetWithDeleted(), WithTimes: req.GetWithTimes(),
-	}
-}
-
 // ContinueKeyRange makes req the request for the page that follows page.
 func ContinueKeyRange(req *logv1.ReadKeyRangeRequest, page *logv1.ReadKeyResponse) {
 	// The next page must not come from a new topic of the same name.

@@ -10,7 +10,6 @@ import (
 
 	"github.com/logd-io/logd/internal/base/syntax"
 	"github.com/logd-io/logd/internal/wire/record"
-	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
@@ -23,12 +22,6 @@ func AsPartitioned(err error) (apierr.Partitioned, bool) {
 // IsMissingLetterRow reports whether err is about a partition of dead letters that has never had a queue, and so counts as empty.
 func IsMissingLetterRow(topic string, partition uint32, err error) bool {
 	return partition > 0 && strings.HasSuffix(topic, record.DeadSuffix) && apierr.ReasonOf(err) == apierr.ReasonTopicNotFound
-}
-
-// IsInKeyOrder reports whether a cursor's Consume has returned a record whose key may be in several partitions. The next record
-// must then come from Consume too. Every cluster with partitions has batch tokens, and withholds them only for that reason.
-func IsInKeyOrder(res *logv1.ConsumeResponse) bool {
-	return res.GetRecord() != nil && res.Partition != nil && !res.GetBatchTokens()
 }
 
 // HasOffsets reports whether q makes sense for only one partition.

@@ -45,12 +45,6 @@ type Step struct {
 // IsBookmark tells a node's bookmark from an offset and from the text of a Walk's Bookmark, which both begin with a digit or a sign.
 func IsBookmark(text string) bool { return strings.HasPrefix(text, "A") }
 
-// IsUnsupported reports whether err says that the servers cannot stream a whole topic, as before format 5.
-func (w *Whole) IsUnsupported(err error) bool {
-	refusal, ok := AsPartitioned(err)
-	return ok && refusal.Why == "" && w.Bookmark == ""
-}
-
 // Read is like Scan.Read. A Whole with the same Query and the resulting Bookmark resumes after the page.
 func (w *Whole) Read(ctx context.Context, page Page, each func(partition uint32, response []byte) error) error {
 	req := w.request()

@@ -32,14 +32,14 @@ func TestAWholeNeverTakesAPartForAll(t *testing.T) {
 	start := &logv1.ConsumeResponse{Bookmark: "A0", TopicId: 7, Partitions: 3}
 	first := &logv1.ConsumeResponse{Bookmark: "A1", Partition: new(uint32(2)), Record: &logv1.Record{}}
 	end := &logv1.ConsumeResponse{Bookmark: "A2", IsEnd: true}
-	old := apierr.Partitioned{Topic: "t", Partitions: 3}
+	refusal := apierr.Partitioned{Topic: "t", Partitions: 3}
 	revived := apierr.Partitioned{Topic: "t", Partitions: 3, Why: "a key may be deleted"}
 	replaced := apierr.TopicNotFound{Topic: "t", Why: "the topic with several partitions was deleted"}
 	type outcome struct {
-		err                       error
-		records                   int
-		bookmark                  string
-		isFinished, isUnsupported bool
+		err        error
+		records    int
+		bookmark   string
+		isFinished bool
 	}
 	for name, test := range map[string]struct {
 		source WholeSource
@@ -50,8 +50,7 @@ func TestAWholeNeverTakesAPartForAll(t *testing.T) {
 		"a full page before a record":   {scripted(nil, start, first, first), 1, outcome{records: 1, bookmark: "A1"}},
 		"a full page before a refusal":  {scripted(revived, start, first), 1, outcome{records: 1, bookmark: "A1"}},
 		"a stream without its end":      {scripted(nil, start, first), 0, outcome{err: io.ErrUnexpectedEOF, records: 1, bookmark: "A1"}},
-		"a cluster before format 5":     {scripted(old), 0, outcome{err: old, isUnsupported: true}},
-		"a refusal after records":       {scripted(old, start, first), 0, outcome{err: old, records: 1, bookmark: "A1"}},
+		"a refusal after records":       {scripted(refusal, start, first), 0, outcome{err: refusal, records: 1, bookmark: "A1"}},
 		"a refusal with a cause":        {scripted(revived), 0, outcome{err: revived}},
 		"a server that ignores a range": {scripted(nil, &logv1.ConsumeResponse{Record: &logv1.Record{}}), 0, outcome{err: replaced}},
 	} {
@@ -64,7 +63,6 @@ func TestAWholeNeverTakesAPartForAll(t *testing.T) {
 		})
 		got.bookmark = whole.Bookmark
 		got.isFinished = whole.IsFinished
-		got.isUnsupported = whole.IsUnsupported(got.err)
 		require.Equal(t, test.want, got, name)
 	}
 }

@@ -93,3 +93,19 @@ func TestAPreviewCarriesEachPropertyAndSetsNone(t *testing.T) {
 	require.Zero(t, apiconf.TopicFields(preview))
 	require.Equal(t, filled[record.TopicConfig](), apiconf.FromTopic(apiconf.Previewed(preview)))
 }
+
+func requestFor(c record.TopicConfig, fields record.TopicFields) *logv1.SetTopicRequest {
+	t := apiconf.Topic(record.TopicConfig{}.With(c, fields), &logv1.Topic{})
+	return &logv1.SetTopicRequest{
+		Topic: "a", RetainSeconds: unlessZero(t.RetainSeconds), RetainBytes: unlessZero(t.RetainBytes), KeepUnfinished: unlessZero(t.KeepUnfinished),
+		Keys: unlessZero(t.Keys), TombstoneSeconds: unlessZero(t.TombstoneSeconds), AppendOnly: unlessZero(t.AppendOnly),
+		Partitions: unlessZero(t.Partitions), CompactionLagSeconds: unlessZero(t.CompactionLagSeconds), Compression: unlessZero(t.Compression),
+	}
+}
+
+func unlessZero[T comparable](v T) *T {
+	if v == *new(T) {
+		return nil
+	}
+	return &v
+}
