@@ -3,6 +3,7 @@ package inspect
 import (
 	"context"
 	"encoding/hex"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -55,27 +56,44 @@ type (
 		Says    string `json:"says"`
 	}
 	Batch struct {
-		Verdict  string               `json:"verdict"`
-		Topic    string               `json:"topic,omitempty"` // absent: the leader refused the part
-		Position *record.Position     `json:"position,omitempty"`
-		Expected *record.Offset       `json:"expected_offset,omitempty"`
-		If       string               `json:"if_key,omitempty"` // the condition on its first record's key, and the leader's lookup
-		Hole     bool                 `json:"hole,omitempty"`   // Count offsets without records
-		Deletes  bool                 `json:"has_tombstones,omitempty"`
-		Joined   bool                 `json:"joined,omitempty"`
-		Offset   *record.Offset       `json:"first_offset,omitempty"`
-		Count    uint32               `json:"count"`
-		Producer string               `json:"producer,omitempty"`
-		Epoch    uint32               `json:"epoch"`
-		Sequence uint64               `json:"first_sequence"`
-		Key      string               `json:"request_key,omitempty"`
-		Time     string               `json:"time,omitempty"`
-		Due      string               `json:"due,omitempty"` // of its first record
-		Priority record.Priority      `json:"priority,omitempty"`
-		Bytes    int                  `json:"bytes"`
-		Records  []consume.RecordJSON `json:"records,omitempty"`
+		Verdict  string           `json:"verdict"`
+		Topic    string           `json:"topic,omitempty"` // absent: the leader refused the part
+		Position *record.Position `json:"position,omitempty"`
+		Expected *record.Offset   `json:"expected_offset,omitempty"`
+		If       string           `json:"if_key,omitempty"` // the condition on its first record's key, and the leader's lookup
+		Hole     bool             `json:"hole,omitempty"`   // Count offsets without records
+		Deletes  bool             `json:"has_tombstones,omitempty"`
+		Joined   bool             `json:"joined,omitempty"`
+		Offset   *record.Offset   `json:"first_offset,omitempty"` // in a duplicate, that of the batch that it repeats
+		Count    uint32           `json:"count"`
+		Producer string           `json:"producer,omitempty"`
+		Epoch    uint32           `json:"epoch"`
+		Sequence uint64           `json:"first_sequence"`
+		Key      string           `json:"request_key,omitempty"`
+		Time     string           `json:"time,omitempty"`
+		Due      string           `json:"due,omitempty"` // of its first record
+		Priority record.Priority  `json:"priority,omitempty"`
+		Bytes    int              `json:"bytes"`
+		Records  []Record         `json:"records,omitempty"`
+	}
+	// Record is a record of a Batch. Only those of an accepted batch have offsets. Any other batch is in the log too, but has
+	// added nothing to its topic.
+	Record struct {
+		consume.RecordJSON
+		HasOffset bool `json:"-"`
 	}
 )
+
+// MarshalJSON leaves out the offset of a record that has none.
+func (r Record) MarshalJSON() ([]byte, error) {
+	if r.HasOffset {
+		return json.Marshal(r.RecordJSON)
+	}
+	return json.Marshal(struct {
+		consume.RecordJSON
+		Offset *uint64 `json:"offset,omitempty"` // hides the embedded field
+	}{RecordJSON: r.RecordJSON})
+}
 
 var errRangeEnd = errors.New("enough")
 
@@ -263,9 +281,12 @@ func (d *DumpOptions) convertBatch(b *offline.Batch) Batch {
 		if proto.Unmarshal(rec, &r) != nil {
 			r.Value = rec
 		}
-		r.Offset = uint64(b.FirstOffset) + i
 		r.Tombstone = record.IsTombstone(rec)
-		s.Records = append(s.Records, consume.NewRecordJSON(&r))
+		isAccepted := b.Verdict == offline.VerdictAccepted
+		if isAccepted {
+			r.Offset = uint64(b.FirstOffset) + i
+		}
+		s.Records = append(s.Records, Record{consume.NewRecordJSON(&r), isAccepted})
 		rest = after
 	}
 	return s

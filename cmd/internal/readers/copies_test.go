@@ -190,11 +190,15 @@ func (s *site) readOffline(n *devcluster.Node) (export, dump records) {
 	return readExport(s.t, &file), dump
 }
 
-// addEntry adds the records that a dump shows of one entry.
+// addEntry adds the records to which a dump gives offsets in one entry. The log may also have a batch that a proxy has sent
+// again on a slow machine.
 func (all records) addEntry(e *inspect.Entry) error {
 	text := func(b *consume.BytesJSON) []byte { return []byte(cmp.Or(b, new(consume.BytesJSON)).Text) }
 	for _, b := range e.Batches {
 		for _, shown := range b.Records {
+			if !shown.HasOffset {
+				continue
+			}
 			r := &logv1.Record{Offset: shown.Offset, Key: text(shown.Key), Value: text(shown.Value), Tombstone: shown.Tombstone}
 			for _, h := range shown.Headers {
 				r.Headers = append(r.Headers, &logv1.Header{Key: h.Key, Value: text(h.Value)})
