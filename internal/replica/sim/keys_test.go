@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/logd-io/logd/internal/replica"
+	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/wire/record"
 )
@@ -49,10 +50,55 @@ func (p *simProxy) useKey(part *record.Part, seq uint64) {
 	case k < 4:
 	case k == 4 || t == nil:
 		part.If = &record.KeyCondition{Expect: record.ExpectAbsent + record.Expectation(p.rng.IntN(3))}
-	case t.endOf(string(key)) == 0:
-		part.If = &record.KeyCondition{Expect: record.ExpectAbsent}
 	default:
-		part.If = &record.KeyCondition{Expect: record.ExpectOffset, Offset: t.endOf(string(key)) - 1}
+		part.If = t.trueCondition(string(key))
+	}
+}
+
+// trueCondition returns a condition that holds until the key's next write; the oracle's mu is held.
+func (t *simTopic) trueCondition(key string) *record.KeyCondition {
+	if end := t.endOf(key); end > 0 {
+		return &record.KeyCondition{Expect: record.ExpectOffset, Offset: end - 1}
+	}
+	return &record.KeyCondition{Expect: record.ExpectAbsent}
+}
+
+// outdateLookups lets a write of a key come between the leader's lookup of that key and the entry with the condition.
+//
+// A leader awaits its own earlier entries before a lookup. So that needs an entry of which it does not know, such as that of
+// another leader while the goroutine with the lookup does not run. Code takes no virtual time, so this gives Raft such an entry.
+func (w *world) outdateLookups(rng *rand.Rand) {
+	for i := 0; w.pause(time.Duration(rng.IntN(6000)) * time.Millisecond); i++ {
+		n, name, key := w.leader(), simName(rng), randomKey(rng)
+		if n == nil {
+			continue
+		}
+		var condition *record.KeyCondition
+		w.o.mu.Lock()
+		if t := w.o.model.topic(name); t != nil && t.byKey != nil {
+			condition = t.trueCondition(key)
+		}
+		w.o.mu.Unlock()
+		e := n.engine()
+		if e == nil || condition == nil {
+			continue
+		}
+		write := func(by string, condition *record.KeyCondition) []record.Part {
+			return []record.Part{{Topic: name, Count: 1, Records: framed(keyedRecord(key, tag("%s %d", by, i))), If: condition}}
+		}
+		w.o.logEvent(n.id, "gets a write of key "+key+" in "+name+" behind its lookup")
+		rival := entry.Batch{Count: 1, Parts: write("rival", nil), Timestamp: n.stamp()}
+		e.Raft.Apply(entry.AppendParts(entry.BeginData(nil, 1), &rival), time.Second) // the model checks the entry, if it is committed
+		b := replica.Batch{Count: 1, Parts: write("outdated", condition), Timestamp: n.stamp()}
+		sent := b
+		sent.Parts = slices.Clone(b.Parts) // a refusal empties them
+		x, err := n.r.Submit(sent)
+		if err != nil {
+			continue
+		}
+		if res, err := waitFor(x, 2*time.Second); err == nil {
+			w.o.checkPartAcks(n, &b, res)
+		}
 	}
 }
 

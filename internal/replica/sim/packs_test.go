@@ -55,7 +55,7 @@ func (w *world) playPacks() {
 	}
 	if w.opt.keys {
 		w.await("keys are not fully used", func(c *counts) bool {
-			return min(c.Conditions, c.KeyConflicts, c.KeyReads, c.Holes, c.LateKeys, c.ModeChanges, c.LostKeyFiles, c.Compactions, c.ExpiredTombstones) > 0
+			return min(c.Conditions, c.KeyConflicts, c.OutdatedLookups, c.KeyReads, c.Holes, c.LateKeys, c.ModeChanges, c.LostKeyFiles, c.Compactions, c.ExpiredTombstones) > 0
 		})
 	}
 }

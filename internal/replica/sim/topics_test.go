@@ -24,6 +24,7 @@ func (w *world) startTopicClients() {
 	if w.opt.keys {
 		w.spawn(w.administerKeys)
 		w.spawn(w.corruptKeyFiles)
+		w.spawn(w.outdateLookups)
 	}
 	w.spawn(w.administer)
 	if w.opt.consumers {

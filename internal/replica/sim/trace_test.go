@@ -13,21 +13,21 @@ import (
 
 // counts are what a run reports.
 type counts struct {
-	Entries, Applied, Acks, Repeats, Refused, Reads             int
-	Elections, Cuts, Installs, Restores, Crashes, Kills, Ends   int
-	Members, Ghosts, Crafted, Retained, Faults, Rollbacks       int
-	Withheld, Forced, EvictedIDs, ExpiredIDs, SlowHandovers     int
-	TopicChanges, TopicReads, Parts, PartsRefused, PartsUnknown int
-	Deliveries, Confirmed, Outputs, DeadLetters, Overtaken      int
-	Leases, RefusedLeases, Inherited, Adopted, Expiries         int
-	Blocked, Cancelled, Redriven, Forgotten                     int
-	Flushes, Migrations, Merges, Rewrites, Erasures, Purges     int
-	VoterChanges, Harmed, LowDisks, Interrupted, Behind         int
-	SizeCuts, FullTopics, PinnedReads                           int
-	Conditions, KeyConflicts, FailedLookups, KeyReads, Holes    int
-	Points, Evictions, Swept, SwitchCrashes                     int
-	LateKeys, ModeChanges, LostKeyFiles                         int
-	Compactions, ExpiredTombstones, StoppedCursors              int
+	Entries, Applied, Acks, Repeats, Refused, Reads                           int
+	Elections, Cuts, Installs, Restores, Crashes, Kills, Ends                 int
+	Members, Ghosts, Crafted, Retained, Faults, Rollbacks                     int
+	Withheld, Forced, EvictedIDs, ExpiredIDs, SlowHandovers                   int
+	TopicChanges, TopicReads, Parts, PartsRefused, PartsUnknown               int
+	Deliveries, Confirmed, Outputs, DeadLetters, Overtaken                    int
+	Leases, RefusedLeases, Inherited, Adopted, Expiries                       int
+	Blocked, Cancelled, Redriven, Forgotten                                   int
+	Flushes, Migrations, Merges, Rewrites, Erasures, Purges                   int
+	VoterChanges, Harmed, LowDisks, Interrupted, Behind                       int
+	SizeCuts, FullTopics, PinnedReads                                         int
+	Conditions, KeyConflicts, FailedLookups, OutdatedLookups, KeyReads, Holes int
+	Points, Evictions, Swept, SwitchCrashes                                   int
+	LateKeys, ModeChanges, LostKeyFiles                                       int
+	Compactions, ExpiredTombstones, StoppedCursors                            int
 
 	Growths, DeletedWholes, Divided, OvertakenParts, BareRefusals int
 	Located, Relocated, CopiedTombstones, WholeDeliveries         int
