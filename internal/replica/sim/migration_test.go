@@ -120,8 +120,8 @@ func (w *world) crashAroundSwitch(n *simNode, logs []*raft.Log) {
 	})
 }
 
-// playSwitch starts the nodes, and restarts them after crashes, until all are ready. Meanwhile it offers them records
-// without the server's gate.
+// playSwitch starts the nodes, and restarts them after crashes, until all are ready. Meanwhile it offers them records,
+// which a node's server would not let in.
 func (w *world) playSwitch() {
 	deadline := time.Now().Add(5 * time.Minute)
 	for round := 0; w.pause(time.Duration(1+w.rng.IntN(20)) * time.Millisecond); round++ {

@@ -248,10 +248,10 @@ func (o *oracle) checkConditions(parts []record.Part, got, want []machine.PartOu
 			o.counts.Conditions++
 		case v == machine.KeyConflict:
 			o.counts.KeyConflicts++
-		case v == machine.LookupOutdated && p.If.Found.TopicID == 0:
-			o.counts.FailedLookups++
-		case v == machine.LookupOutdated:
+		case v == machine.LookupOutdated && p.If.Found.TopicID == o.model.scopeOf(p)[0].id:
 			o.counts.OutdatedLookups++
+		case v == machine.LookupOutdated:
+			o.counts.FailedLookups++
 		}
 	}
 }

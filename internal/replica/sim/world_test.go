@@ -16,6 +16,7 @@ import (
 	"github.com/logd-io/logd/internal/replica"
 	"github.com/logd-io/logd/internal/replica/consensus/raftstore"
 	"github.com/logd-io/logd/internal/replica/probe"
+	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/store/bucket/buckettest"
 	"github.com/logd-io/logd/internal/testutil/memfs"
 	"github.com/logd-io/logd/internal/wire/record"
@@ -53,6 +54,14 @@ type simOptions struct {
 
 // hasRetainSize reports whether the nodes limit the size of the whole log.
 func (o simOptions) hasRetainSize() bool { return o.packs && o.seed%4 == 3 }
+
+// firstFormat lets every third seed begin in format 5, unless it has a script.
+func (o simOptions) firstFormat() int {
+	if o.script == nil && o.seed%31%3 == 1 {
+		return entry.Format5
+	}
+	return entry.NewestFormat
+}
 
 // hasKeys reports whether any topic gets keys.
 func (o simOptions) hasKeys() bool { return o.keys || o.partitions || o.transactions }
@@ -234,7 +243,7 @@ func (h *simHost) start() {
 	r, err := replica.Open(replica.Config{
 		ID: h.id, FS: n.disk.fs, Dir: "data", SegmentBytes: h.segment, CacheBytes: h.cache, ZeroAheadBytes: h.segment / 2,
 		Heartbeat: w.heartbeat, CheckpointEntries: h.checkpoint, Logger: w.o.file.logger(h.id), AnnounceInterval: 3 * time.Second,
-		TopicLimits: h.limits, FlushAge: h.flushAge, Reserve: simReserve, Bucket: w.bucketOf(n),
+		FirstFormat: w.opt.firstFormat(), TopicLimits: h.limits, FlushAge: h.flushAge, Reserve: simReserve, Bucket: w.bucketOf(n),
 		Clock: h.wall, ClockOf: w.clockOf, Registerer: &n.metrics,
 		CPU: n.cpuUsage, KeepsSlowLeader: h.keepsLeading.Load,
 		Dial:      func(ctx context.Context, id string) (net.Conn, error) { return w.net.dial(ctx, n, id) },
@@ -370,8 +379,10 @@ func (w *world) boot(n int) {
 	if w.opt.oldLogs {
 		w.writeOldLogs()
 		w.playSwitch()
-		w.spawn(w.upgradeLater)
 		return
+	}
+	if w.opt.firstFormat() < entry.NewestFormat {
+		w.spawn(w.upgradeLater)
 	}
 	for _, h := range w.all() {
 		h.start()
