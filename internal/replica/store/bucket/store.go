@@ -1,8 +1,5 @@
 // Package bucket is a cluster's prefix in an object store: the names and formats of its objects, and what the store must
 // offer. Package packer decides what to upload, evict and delete. DESIGN.md has the rules.
-// It belongs to the replica's store layer.
-//
-// Not promised to importers outside this repository.
 package bucket
 
 import (

@@ -1,7 +1,4 @@
 // Package buckettest has a bucket in memory, with faults. It works in virtual time.
-// It belongs to the replica's store layer.
-//
-// Not promised to importers outside this repository.
 package buckettest
 
 import (

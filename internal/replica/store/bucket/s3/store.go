@@ -1,7 +1,4 @@
 // Package s3 is a bucket.Store on Amazon S3, or on a store with the same API. DESIGN.md says what it assumes of one.
-// It belongs to the replica's store layer.
-//
-// Not promised to importers outside this repository.
 package s3
 
 import (
@@ -30,7 +27,7 @@ type Store struct {
 	metrics   metrics
 	pause     time.Duration // before the first retry
 	kmsKey    string
-	warnings  *[]string // a pointer, because the released Store is comparable
+	warnings  []string
 
 	// What the store's responses have shown.
 	isGoogle, wantsBareETags atomic.Bool
@@ -38,7 +35,7 @@ type Store struct {
 
 // Open checks the options and reads their files. It makes no request.
 func Open(o Options) (_ *Store, err error) {
-	s := &Store{pause: firstPause, warnings: new([]string)}
+	s := &Store{pause: firstPause}
 	s.location, err = o.locate()
 	if err != nil {
 		return nil, err
@@ -64,10 +61,10 @@ func Open(o Options) (_ *Store, err error) {
 }
 
 // Warnings returns what an operator should know about the AWS_* variables, which may be meant for another program.
-func (s *Store) Warnings() []string { return *s.warnings }
+func (s *Store) Warnings() []string { return s.warnings }
 
 func (s *Store) warnf(format string, a ...any) {
-	*s.warnings = append(*s.warnings, fmt.Sprintf(format, a...))
+	s.warnings = append(s.warnings, fmt.Sprintf(format, a...))
 }
 
 // Close closes the connections. The caller ends its calls first.

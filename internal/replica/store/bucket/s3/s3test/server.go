@@ -1,8 +1,5 @@
 // Package s3test has an S3 server on loopback, with its objects in memory. It checks no signatures or checksums.
 // A Fault makes it fail, or behave like a certain store.
-// It belongs to the replica's store layer.
-//
-// Not promised to importers outside this repository.
 package s3test
 
 import (
