@@ -29,10 +29,13 @@ func Decode(text []byte, v any) error {
 		return explain(err)
 	}
 	// The decoder stops after one value. A second record on the line would be dropped.
-	if len(bytes.TrimSpace(text[dec.InputOffset():])) > 0 {
-		return ErrTrailingText
+	switch rest := text[dec.InputOffset():]; {
+	case len(bytes.TrimSpace(rest)) == 0:
+		return nil
+	case rest[0] == '\r' && !bytes.Contains(rest, []byte("\n")):
+		return fmt.Errorf("%w after a carriage return: end each line with a line feed", ErrTrailingText)
 	}
-	return nil
+	return ErrTrailingText
 }
 
 // explain rewords an error of a json.Decoder.
