@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"iter"
 
+	"github.com/logd-io/logd/internal/wire/protocol"
 	"github.com/logd-io/logd/internal/wire/topiclist"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -79,7 +80,7 @@ func (tr *topicReader) from(ctx context.Context, offset uint64) Records {
 			first := next
 			err := read(ctx, first, t.GetNext(), func(r *logv1.Record) error {
 				if r.GetAppendTime() == 0 && !isPlaceholder(r) {
-					return fmt.Errorf("the server has sent offset %d without its append time; upgrade the nodes, then the proxies", r.GetOffset())
+					return protocol.TooOld(fmt.Sprintf("the server that has sent offset %d without its append time", r.GetOffset()))
 				}
 				next = r.GetOffset() + 1
 				if !yield(r, nil) {

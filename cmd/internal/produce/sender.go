@@ -9,7 +9,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/logd-io/logd/internal/clients/cli"
 	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/internal/wire/recordjson"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -51,8 +50,8 @@ func (s *sender) adapt(lines []recordjson.Line, err error) bool {
 		s.growth = int(growth.PerRecord)
 		return true
 	}
-	// An older server lacks Jobs.Add. A newer one has refused all lines for the sake of one, which Jobs.Schedule finds.
-	isRefused := cli.Code(err) == "Unimplemented" || info.Reason == apierr.ReasonInvalid
+	// Jobs.Add refuses all lines for the sake of one, which Jobs.Schedule finds.
+	isRefused := info.Reason == apierr.ReasonInvalid
 	// With ids, the later lines may be appended.
 	hasIDs := slices.ContainsFunc(lines, func(l recordjson.Line) bool { return l.ID != "" })
 	if !isRefused || hasIDs || countAlike(lines) == len(lines) {

@@ -8,8 +8,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/logd-io/logd/internal/wire/recordjson"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -23,7 +21,7 @@ func TestCallsAdaptToTheServer(t *testing.T) {
 		func(_ context.Context, _ string, req, reply any, _ *grpc.ClientConn, _ grpc.UnaryInvoker, _ ...grpc.CallOption) error {
 			schedule, ok := req.(*logv1.ScheduleRequest)
 			if !ok {
-				return status.Error(codes.Unimplemented, "unknown method")
+				return apierr.Invalid{Field: "jobs", Why: "one is invalid"}
 			}
 			n := len(schedule.Parts[0].Records)
 			if n > 1000 {
@@ -41,7 +39,7 @@ func TestCallsAdaptToTheServer(t *testing.T) {
 	}
 	s := sender{client: c, target: Target{Topic: "t", Timeout: time.Minute}}
 	at, err := s.appendAll(t.Context(), slices.Concat(lines(2, recordjson.Due{At: 1}), lines(1500, recordjson.Due{At: 2}), lines(1, recordjson.Due{Priority: 1})))
-	require.ErrorContains(t, err, "upgrade the nodes")
+	require.ErrorContains(t, err, "one is invalid")
 	require.EqualValues(t, 1502, at.Acked)
 	require.Equal(t, []int{2, 1000, 500}, sizes)
 }

@@ -57,7 +57,7 @@ func ParseDueField(text string) (Due, error) {
 }
 
 // DueAhead returns the field "due" of a record that was read with_times, in Unix nanoseconds, or 0 if its line has none. A
-// past time is left out: it has no effect on a copy, and older programs refuse a line with the field.
+// past time is left out: it has no effect on a copy.
 func DueAhead(r *logv1.Record) int64 {
 	if due := r.GetDue(); due != 0 && due > time.Now().UnixNano() {
 		return due

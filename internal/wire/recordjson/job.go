@@ -14,7 +14,7 @@ import (
 // ErrDueAndPriority refuses a job with both.
 var ErrDueAndPriority = errors.New("a job has either a priority or a due time; once it is due, it passes a backlog anyway")
 
-// NeedsAdd reports whether only Jobs.Add can append the line. Older servers lack that call.
+// NeedsAdd reports whether only Jobs.Add can append the line.
 func (l Line) NeedsAdd() bool {
 	deletesWithHeaders := l.Record.GetTombstone() && len(l.Record.GetHeaders()) > 0
 	return l.ID != "" || l.Due.Priority != 0 || deletesWithHeaders
