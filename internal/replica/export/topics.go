@@ -30,8 +30,8 @@ type Topic struct {
 	EndsWithErasedKey bool
 	// HasTransactions says that aborted and open transactions may have left holes.
 	HasTransactions bool
-	// KeepsNulls says that null values may be values although the topic keeps only the newest record of each key. An import
-	// keeps those anyway. The property is for older imports, which would delete their keys and so must refuse the file.
+	// KeepsNulls says that its null values stay values whatever its settings are. The import of a release without format 6
+	// would delete their keys, and so must refuse the file.
 	KeepsNulls bool
 }
 

@@ -15,7 +15,7 @@ import (
 
 // noteNulls follows the addition of b to the entry being gathered.
 func (i *importer) noteNulls(t *export.Topic, b *export.Batch) {
-	if t.Config.Keys != record.KeysNewest || !manifest.HasNullValue(b.Records) {
+	if needsKeeping := t.Config.Keys == record.KeysNewest || t.KeepsNulls; !needsKeeping || !manifest.HasNullValue(b.Records) {
 		return
 	}
 	i.kept = slices.DeleteFunc(i.kept, func(k entry.KeptNulls) bool { return k.Topic == t.Name })

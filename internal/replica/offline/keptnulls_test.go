@@ -39,7 +39,7 @@ func (s *server) requireKept(offsets ...record.Offset) {
 	s.t.Helper()
 	_, err := s.ReadIndex(s.t.Context())
 	require.NoError(s.t, err)
-	require.NoError(s.t, s.UpdateTopic(s.t.Context(), "users", newestKeys, record.SetsKeys)) // a salvage may have left a history
+	require.NoError(s.t, s.UpdateTopic(s.t.Context(), "users", newestKeys, newestKeys.NonZero())) // a salvage may have left a history
 	s.putUser("new", true)
 	last := s.users().Next
 	s.putUser("last", false)
@@ -112,6 +112,29 @@ func TestARebuildAndASalvageKeepNullValues(t *testing.T) {
 	})
 }
 
+// The operator restores the setting that the salvage has replaced by a history.
+func TestASalvageThatLosesAChangeInFormat4KeepsNullValues(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		s := start(t, stopWithOldNull(t).fs, inFormat(entry.FormatExtended))
+		s.create("lost", record.TopicConfig{})
+		s.produce(record.DefaultTopic)
+		h := s.end(true, nil)
+		fs := h.corrupted(t, h.lastFrame(t, "lost").zeroed())
+		removeCheckpoints(t, fs)
+		require.Equal(t, newestKeys, salvage(t, fs).Suspended["users"])
+		start(t, fs, nil).reimport().requireKept(1)
+	})
+}
+
+// removeCheckpoints makes a salvage replay the whole log.
+func removeCheckpoints(t *testing.T, fs *memfs.FS) {
+	names, err := fs.List(home + "/raft/checkpoints")
+	require.NoError(t, err)
+	for _, name := range names {
+		require.NoError(t, fs.Remove(home+"/raft/checkpoints/"+name))
+	}
+}
+
 // The time of the erasure shows the salvage that a switch is lost, but not that it was a migration.
 func TestASalvageThatLosesTheMigrationKeepsNullValues(t *testing.T) {
 	testutil.Bubble(t, func(t *testing.T) {
@@ -121,12 +144,7 @@ func TestASalvageThatLosesTheMigrationKeepsNullValues(t *testing.T) {
 		s.produce(record.DefaultTopic)
 		h := s.end(true, nil)
 		fs := h.corrupted(t, h.lastFrame(t, "format 6").zeroed())
-		// Otherwise the salvage would begin at a checkpoint.
-		names, err := fs.List(home + "/raft/checkpoints")
-		require.NoError(t, err)
-		for _, name := range names {
-			require.NoError(t, fs.Remove(home+"/raft/checkpoints/"+name))
-		}
+		removeCheckpoints(t, fs)
 		require.NotEmpty(t, salvage(t, fs).Entries)
 		require.Equal(t, entry.Format6, storedFormat(t, fs))
 		start(t, fs, nil).requireKept(1)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/logd-io/logd/internal/replica/consensus/raftstore"
 	"github.com/logd-io/logd/internal/replica/export"
+	"github.com/logd-io/logd/internal/replica/offline/salvage"
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
@@ -26,16 +27,16 @@ import (
 // the next checkpoint, it follows the offset index.
 type logPass struct {
 	o        *Node
-	names    map[uint64]string // see machine.NewSalvage
+	names    map[uint64]string // see salvage.New
 	progress func(index uint64) error
 	onBatch  func(b *pack.Batch, isLost bool) error // may be nil
 	onGap    func(from, to record.Position)         // gets the positions that neither entries nor the index have; may be nil
 
 	m         *machine.Machine
-	salvage   *machine.Salvage // nil while the replay is exact
-	last      uint64           // the entry passed last
-	term      uint64           // the highest one so far
-	writtenAt time.Time        // of the last readable entry
+	salvage   *salvage.State // nil while the replay is exact
+	last      uint64         // the entry passed last
+	term      uint64         // the highest one so far
+	writtenAt time.Time      // of the last readable entry
 
 	pull    func() (commitlog.OffsetRecord, bool)
 	next    commitlog.OffsetRecord
@@ -238,9 +239,9 @@ func (p *logPass) salvageParts(indexed []commitlog.OffsetRecord) (err error) {
 	return p.endEntry()
 }
 
-func (p *logPass) beginSalvage() *machine.Salvage {
+func (p *logPass) beginSalvage() *salvage.State {
 	if p.salvage == nil {
-		p.salvage = machine.NewSalvage(p.m, importLimits(new(export.Header)), p.names)
+		p.salvage = salvage.New(p.m, importLimits(new(export.Header)), p.names)
 	}
 	return p.salvage
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/logd-io/logd/internal/replica/offline/salvage"
 	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/replica/state/manifest"
 	"github.com/logd-io/logd/internal/replica/store/bucket"
@@ -29,10 +30,10 @@ type Salvage struct {
 	IsEndUnknown bool                          // lost entries may have had records that the index lacks
 	Suspended    map[string]record.TopicConfig // the last known settings of the topics that now keep everything
 	Unnamed      []string                      // the made-up names of topics
-	Recreated    []record.Consumer             // see machine.Salvage
+	Recreated    []record.Consumer             // see salvage.State
 	HasLostSwaps bool                          // packs are missing, and the others are taken for their successors
 
-	state   *machine.Salvage
+	state   *salvage.State
 	records *records
 	logRun  *storedRun // stands for the records that only the log has
 	names   map[uint64]string

@@ -36,6 +36,11 @@ type Control struct {
 	GroupDeletion *GroupDeletion
 }
 
+// NeedsTopics reports whether c is of a kind that format 2 has added.
+func (c Control) NeedsTopics() bool {
+	return c.Topic != nil || c.Floors != nil || c.Consumer != nil || c.Mirror != nil
+}
+
 // NeedsTables reports whether only format 3 has c.
 func (c Control) NeedsTables() bool {
 	switch {

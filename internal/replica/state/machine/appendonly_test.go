@@ -109,31 +109,3 @@ func TestAppendOnlyIgnoresTheDeletionsInFlight(t *testing.T) {
 	d.apply(entry.SetFloors([]entry.Floor{{Age: time.Hour, Position: 1}}))
 	require.EqualValues(t, 1, d.audit().Floor, "its own age applies")
 }
-
-func TestASalvageInfersAppendOnlyFromLaterRecords(t *testing.T) {
-	original := newWithTopics(t, highLimits)
-	original.apply(entry.SetFormat(entry.FormatTables, highLimits))
-	original.applyChange(entry.TopicChange{Op: entry.Create, Name: "audit", Config: record.TopicConfig{RetainSize: 1 << 20}})
-	original.write(0, partFor("audit"))
-	salvaged := *original
-	salvaged.restart()
-	s := NewSalvage(salvaged.Machine, highLimits, map[uint64]string{})
-	lose := func(data []byte) {
-		original.apply(data)
-		require.NoError(t, s.Lost(original.Applied, 1, nil, nil))
-	}
-	keep := func(p record.Part) {
-		data := partsEntry(entry.Batch{}, p)
-		accepted := original.apply(data).Accepted
-		require.NoError(t, s.Apply(original.Applied, 1, data, accepted))
-		require.Equal(t, original.audit(), salvaged.audit())
-	}
-	lose(entry.SetFormat(entry.FormatExtended, highLimits))
-	lose(entry.ChangeTopic(auditUpdate(record.TopicConfig{AppendOnly: true}, record.SetsRetainSize)))
-	keep(partWithWriter())
-	require.Equal(t, entry.FormatExtended, salvaged.Format())
-	lose(entry.ChangeTopic(auditUpdate(record.TopicConfig{}, record.SetsAppendOnly)))
-	keep(partFor("audit"))
-	s.Finish(original.Applied, 1)
-	salvaged.restart()
-}

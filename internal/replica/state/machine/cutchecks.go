@@ -114,21 +114,3 @@ func (s *topics) acceptChecks(cuts []entry.Cut, checks []entry.CutCheck) (accept
 	}
 	return accepted
 }
-
-// waiveStamps lets the cuts of an entry apply although a lost entry may have changed their stamps.
-func (s *Salvage) waiveStamps(c *entry.Control) {
-	for _, check := range c.CutChecks() {
-		if s.HasLostChanges {
-			check.Stamp = 0
-		}
-	}
-}
-
-// forgetChecks makes all cuts count as unchecked if an entry is lost. That may have been a cut, with doubts of its own.
-func (s *Salvage) forgetChecks() {
-	for _, t := range slices.Collect(s.m.Topics()) {
-		if p := t.Keys.Partition; s.HasLostChanges && p.checkedEnd > p.cutEnd {
-			s.m.topics.byID.Edit(t.ID).Keys.Partition.cutEnd = p.checkedEnd
-		}
-	}
-}

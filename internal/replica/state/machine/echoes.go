@@ -2,7 +2,6 @@ package machine
 
 import (
 	"github.com/logd-io/logd/internal/replica/state/entry"
-	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/pkg/commitlog"
 )
 
@@ -23,20 +22,4 @@ func (m *Machine) acceptEchoes(b *entry.Batch, outcomes []PartOutcome, index uin
 			keys.echoEnd = m.Next
 		}
 	}
-}
-
-// applyEchoes carries out those echoes of a batch that lead accepted, and returns the rest of that.
-func (s *Salvage) applyEchoes(b *entry.Batch, accepted []commitlog.Applied) ([]commitlog.Applied, error) {
-	for _, e := range b.Echoes {
-		if len(accepted) == 0 || accepted[0].Pos != e.Pos {
-			continue
-		}
-		p := b.PartOf(&e)
-		s.names[accepted[0].Link.Topic] = p.Topic
-		if _, err := s.append(&accepted[0], p, record.Transaction{}); err != nil {
-			return nil, err
-		}
-		accepted = accepted[1:]
-	}
-	return accepted, nil
 }

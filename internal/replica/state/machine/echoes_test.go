@@ -21,15 +21,10 @@ func echoEntry() []byte {
 
 var keysInTwoPartitions = record.TopicConfig{Partitions: 2, Keys: record.KeysNewest}
 
-func TestAnEchoIsAppendedOnceAndSalvaged(t *testing.T) {
+func TestAnEchoIsAppendedOnce(t *testing.T) {
 	d := newProducing(t)
 	require.Equal(t, Accepted, d.applyChange(entry.TopicChange{Op: entry.Create, Name: "k", Config: keysInTwoPartitions}))
-	salvaged, err := Decode(d.Encode())
-	require.NoError(t, err)
-	accepted := d.apply(echoEntry()).Accepted
-	require.Len(t, accepted, 2)
-	require.NoError(t, NewSalvage(salvaged, entry.Limits{}, map[uint64]string{}).Apply(d.Applied, 1, echoEntry(), accepted))
-	require.Equal(t, d.Next, salvaged.Next)
+	require.Len(t, d.apply(echoEntry()).Accepted, 2)
 	require.Equal(t, Overlap{EchoEnd: d.Next}, OverlapOf(slices.Values(d.topics.rowsOf("k"))))
 	require.Empty(t, d.apply(echoEntry()).Accepted)
 }

@@ -36,15 +36,10 @@ func (m *Machine) checkBatchFormat(b *entry.Batch) error {
 // checkControlFormat returns an error if the cluster's format has no such control entry.
 func (m *Machine) checkControlFormat(c *entry.Control) error {
 	switch {
-	case m.topics == nil && needsTopics(c):
+	case m.topics == nil && c.NeedsTopics():
 		return errNoTopics
 	case m.Format() < entry.FormatTables && c.NeedsTables():
 		return m.checkFormat(entry.FormatTables)
 	}
 	return m.checkFormat(c.NeededFormat())
-}
-
-// needsTopics reports whether c is of a kind that format 2 has added.
-func needsTopics(c *entry.Control) bool {
-	return c.Topic != nil || c.Floors != nil || c.Consumer != nil || c.Mirror != nil
 }

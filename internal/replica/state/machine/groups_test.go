@@ -262,27 +262,6 @@ func TestGroupsNeedFormat4(t *testing.T) {
 	}
 }
 
-func TestASalvageFollowsCommitsPastALostRebalance(t *testing.T) {
-	d := newGrouping(t)
-	d.is(Accepted, d.change(entry.GroupStable, 2, joining(entry.Member{ID: "x"})))
-	s := NewSalvage(d.Machine, highLimits, map[uint64]string{})
-	after := func(data []byte, want int64) {
-		t.Helper()
-		require.NoError(t, s.Apply(d.Applied+1, 1, data, nil))
-		require.Equal(t, want, d.Consumer(groupCursor).GroupOffset())
-	}
-	after(d.commitBy("x", 2, 1), 1)
-	after(d.commitBy("y", 3, 2), 1)
-	require.NoError(t, s.Lost(d.Applied+1, 1, nil, nil))
-	after(d.commitBy("y", 3, 9), 5)
-	after(d.commit(offsetInA(3)), 3)
-	after(d.commitBy("z", 1, 4), 3)
-	after(nativeChange(entry.Rewind, 2), 2)
-	after(d.commitBy("y", 3, 3), 3)
-	after(d.change(entry.GroupEmpty, 4, leaving("x")), 3)
-	after(d.deletion(int64(d.now)+1), 3)
-}
-
 func (d grouping) randomEntry(rng *rand.Rand) []byte {
 	id := fmt.Sprint(rng.IntN(2))
 	text := strings.Repeat("x", rng.IntN(4))

@@ -169,13 +169,6 @@ func TestKafkaProducersAreEqualAfterRestarts(t *testing.T) {
 	}
 }
 
-func TestASalvageForgetsKafkaProducers(t *testing.T) {
-	d := newProducing(t)
-	d.send(record.KafkaBatch{})
-	NewSalvage(d.Machine, highLimits, map[uint64]string{}).Finish(d.Applied+1, 1)
-	require.Equal(t, Accepted, d.send(record.KafkaBatch{Sequence: 50}).Verdict)
-}
-
 func TestAKafkaBatchMustSuitTheModeAtItsCommit(t *testing.T) {
 	const key, emptyKey, nullValue = "\x2a\x01k", "\xd8\x7f\x01", "\xe0\x7f\x01"
 	for rec, want := range map[string][3]Verdict{ // by mode

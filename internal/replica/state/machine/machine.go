@@ -191,11 +191,18 @@ func (m *Machine) applyControl(data []byte, result *Result) (Verdict, error) {
 	if err == nil {
 		err = m.checkControlFormat(&c)
 	}
+	if err != nil {
+		return Accepted, err
+	}
+	return m.carryOut(&c, result)
+}
+
+// carryOut is applyControl for a decoded entry that the cluster's format has.
+func (m *Machine) carryOut(c *entry.Control, result *Result) (_ Verdict, err error) {
 	if c.IsChange() {
 		m.noteChange()
 	}
 	switch {
-	case err != nil:
 	case c.Former != "" && (m.Cluster == c.Former || m.Cluster == ""):
 		m.Cluster = c.Cluster // a rebuilt cluster is a different cluster
 		m.renewEpochs(result)

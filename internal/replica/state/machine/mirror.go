@@ -117,7 +117,7 @@ func (m *Machine) decideCopy(b *entry.Batch, index uint64, result *Result) Outco
 	case s.checkWritable(t.Name) == Sealed:
 		o.Verdict = Sealed
 	default:
-		if isBelowFloor && !t.canSkip(p.Count) { // the source's floor has risen during the fill
+		if isBelowFloor && !t.CanSkip(p.Count) { // the source's floor has risen during the fill
 			m.beginFill(s.byID.Edit(t.ID), entry.Boundary{}, t.Next+record.Offset(p.Count))
 		}
 		m.copyTransaction(link, t.ID, b, result)

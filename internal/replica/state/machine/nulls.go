@@ -146,11 +146,9 @@ func (m *Machine) promoteNulls(t *Topic) {
 	m.catchUpNulls(t)
 }
 
-// KeepsNulls reports whether t may have null values that stay values although it keeps only the newest record of each key. A
-// backup must say so, since the import of a release without format 6 would delete their keys.
-func (t *Topic) KeepsNulls() bool {
-	return t.Config.Keys == record.KeysNewest && t.Keys.Nulls.Kept != manifest.Range{}
-}
+// KeepsNulls reports whether t may have null values that stay values whatever its settings are. A backup must say so, since the
+// import of a release without format 6 would delete their keys.
+func (t *Topic) KeepsNulls() bool { return t.Keys.Nulls.Kept != manifest.Range{} }
 
 // overlapsOlderErasure reports whether e overlaps an erasure from before null values last became tombstones. Joining the two
 // would give both the newer index, and turn the placeholder of a null value into a tombstone that no index lists.

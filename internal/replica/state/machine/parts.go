@@ -212,7 +212,7 @@ func (m *Machine) judgeRows(b *entry.Batch, group []record.Part, out []PartOutco
 		isBare := t.hasSeveralPartitionsFor(p, group[0].Done) && !b.IsHole()
 		switch {
 		case v != Accepted:
-		case b.IsHole() && !t.canSkip(p.Count) && !t.HasKeys() && !t.hasTransactions():
+		case b.IsHole() && !t.CanSkip(p.Count) && !t.HasKeys() && !t.hasTransactions():
 			v = Conflict
 		case isBare && (p.NeedsOnePartition() || p.Spread.IsDeclined):
 			v = Partitioned

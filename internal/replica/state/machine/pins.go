@@ -207,8 +207,8 @@ func (m *Machine) setPins(t *Topic, floor record.Position, p Pins) {
 	m.raiseFloors()
 }
 
-// canSkip reports whether t, which may be nil, accepts a hole. Holes lie below the floor, where no ordinary reader meets them.
-func (t *Topic) canSkip(count uint32) bool {
+// CanSkip reports whether t, which may be nil, accepts a hole. Holes lie below the floor, where no ordinary reader meets them.
+func (t *Topic) CanSkip(count uint32) bool {
 	return t != nil && t.Pins.IsFilling && t.Next+record.Offset(count) <= t.Pins.To
 }
 

@@ -76,15 +76,3 @@ func TestOneFullPartitionRefusesASpreadPartWhole(t *testing.T) {
 	require.Equal(t, TopicFull, d.spread(entry.Batch{}, 1, 2).Verdict)
 	require.Zero(t, d.Next)
 }
-
-func TestASalvageKeepsThePiecesOfAPart(t *testing.T) {
-	original, salvaged := newProducing(t), newProducing(t)
-	s := NewSalvage(salvaged.Machine, highLimits, map[uint64]string{})
-	for id := range byte(2) {
-		data := spreadEntry(entry.Batch{}, id, 2)
-		accepted := original.apply(data).Accepted
-		require.NoError(t, s.Apply(original.Applied, 1, data, accepted))
-	}
-	require.Equal(t, original.topics.rowsOf("a"), salvaged.topics.rowsOf("a"))
-	require.Equal(t, original.spread(entry.Batch{}, 1, 2), salvaged.spread(entry.Batch{}, 1, 2))
-}

@@ -1,7 +1,8 @@
-package machine
+package salvage
 
 import (
 	"github.com/logd-io/logd/internal/replica/state/entry"
+	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
@@ -9,58 +10,55 @@ import (
 // The new cluster begins without members.
 
 // changeGroup follows a group's generations also where a change builds on a lost one.
-func (s *Salvage) changeGroup(c *entry.GroupChange) {
+func (s *State) changeGroup(c *entry.GroupChange) {
 	if s.HasLostChanges {
-		c.Version = s.m.topics.groups.get(c.Name, 0).Version
+		g, _ := s.m.Group(c.Name)
+		c.Version = g.Version
 		c.Assign = nil // it may name a member whose entry is lost
 	}
-	s.m.changeGroup(c, new(Result))
+	s.change(entry.Control{Group: c})
 }
 
-func (s *Salvage) deleteGroup(d *entry.GroupDeletion) {
+func (s *State) deleteGroup(d *entry.GroupDeletion) {
 	if d.IdleBefore == 0 || d.IdleBefore == entry.AnyIdleTime { // a lost commit may have prevented an expiry
-		s.m.topics.deleteGroup(d, new(Result))
+		s.change(entry.Control{GroupDeletion: d})
 	}
 }
 
 // applyCommit carries out a commit, which may be nil.
-func (s *Salvage) applyCommit(c *entry.GroupCommit) {
+func (s *State) applyCommit(c *entry.GroupCommit) {
 	if c == nil {
 		return
 	}
-	tables := s.m.topics
-	judge := s.m.commitJudge(c)
-	mayBeCurrent := s.HasLostChanges && c.Generation >= int64(tables.groups.get(c.Group, 0).Generation)
+	judge := s.edit.JudgeCommit(c)
+	g, _ := s.m.Group(c.Group)
+	mayBeCurrent := s.HasLostChanges && c.Generation >= int64(g.Generation)
 	for _, o := range c.Offsets {
 		name := record.Consumer{Topic: o.Topic, Name: c.Group}
 		before := s.m.Consumer(name)
 		mayHaveRewound := s.HasLostChanges && before != nil && o.Offset < int64(before.Next)
-		t := tables.byName(o.Topic)
+		t, ok := s.m.Topic(o.Topic)
 		mayHaveCounted := mayBeCurrent || mayHaveRewound
-		if t == nil || judge(t) != Accepted && !mayHaveCounted {
+		if !ok || judge(&t) != machine.Accepted && !mayHaveCounted {
 			continue
 		}
 		o.Offset = min(o.Offset, int64(t.Next)) // the newest records may be lost
 		if before != nil && o.FreeEpoch != 0 {
 			o.FreeEpoch = before.Epoch // the original epochs are unknown
 		}
-		s.m.commitOffset(t, c, &o, new(Result))
-		if after := s.m.Consumer(name); after != nil && (before == nil || before.Epoch != after.Epoch) {
-			s.lacksEpoch[name] = true
-			if before != nil {
-				s.retired[retiredEpoch{name, before.Epoch >> 32}] = true
-			}
+		s.edit.Commit(&t, c, o)
+		if s.m.Consumer(name) != nil && s.noteEpoch(name, before) && before != nil {
+			s.retire(before)
 		}
 	}
 }
 
 // allowRewind lets a native rewind count, although the entry may be lost in which the last member has left the cursor's group.
-func (s *Salvage) allowRewind(change *entry.ConsumerChange) {
-	tables := s.m.topics
+func (s *State) allowRewind(change *entry.ConsumerChange) {
 	if !s.HasLostChanges || change.Op != entry.Rewind {
 		return
 	}
-	if c := tables.consumers.Get(change.Consumer); c != nil && change.Next < c.Next {
-		tables.setCommitted(tables.consumers.Edit(c.Consumer), c.Committed.Moved())
+	if c := s.m.Consumer(change.Consumer); c != nil && change.Next < c.Next {
+		s.edit.NoteMoved(c.Consumer)
 	}
 }

@@ -1,9 +1,10 @@
-package machine
+package salvage
 
 import (
 	"slices"
 
 	"github.com/logd-io/logd/internal/replica/state/entry"
+	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/replica/state/manifest"
 	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/pkg/commitlog"
@@ -21,15 +22,15 @@ type AbortedRecords struct {
 	Topic uint64
 }
 
-// salvagedTransactions is what a salvage knows beside the open ranges.
-type salvagedTransactions struct {
+// transactions is what a salvage knows beside the open ranges.
+type transactions struct {
 	lastLost    uint64           // the newest lost entry
 	lastUnknown uint64           // the newest lost entry with records in a partition that has transactions
 	unknown     []AbortedRecords // the parts of lost entries
 }
 
 // noteLostPart follows the append of a lost entry's part to t, which may be nil.
-func (s *Salvage) noteLostPart(t *Topic, a *commitlog.Applied) {
+func (s *State) noteLostPart(t *machine.Topic, a *commitlog.Applied) {
 	if t == nil || a.Len == 0 {
 		return
 	}
@@ -40,23 +41,14 @@ func (s *Salvage) noteLostPart(t *Topic, a *commitlog.Applied) {
 	}
 }
 
-// notePart precedes the append of an accepted part of a group to t, which is a row from Edit. name is the group's transaction.
-func (s *Salvage) notePart(t *Topic, p *record.Part, name record.Transaction) {
-	isInTransaction := name != record.Transaction{}
-	t.Transactions.IsUsed = t.Transactions.IsUsed || isInTransaction || p.CopiedFrom != nil
-	if isInTransaction && len(p.Records) > 0 {
-		s.m.openRecords(t, name, p.Count, 0)
-	}
-}
-
 // applyCall carries out a call, which may be nil. It returns accepted without the call's outcome.
-func (s *Salvage) applyCall(b *entry.Batch, accepted []commitlog.Applied) ([]commitlog.Applied, error) {
+func (s *State) applyCall(b *entry.Batch, accepted []commitlog.Applied) ([]commitlog.Applied, error) {
 	if b.Call == nil {
 		return accepted, nil
 	}
 	for _, name := range b.Call.Partitions {
-		if t := s.m.topics.byName(name); t != nil && t.TakesTransactions() {
-			s.m.topics.useTransactions(t.ID, new(Result))
+		if t, ok := s.m.Topic(name); ok && t.TakesTransactions() {
+			s.edit.Topic(t.ID).Transactions.IsUsed = true
 		}
 	}
 	if len(accepted) == 0 || accepted[0].Link.Topic != record.OutcomesTopicID || accepted[0].Pos != b.OutcomePos() {
@@ -67,35 +59,32 @@ func (s *Salvage) applyCall(b *entry.Batch, accepted []commitlog.Applied) ([]com
 }
 
 // applyOutcome passes an accepted outcome. Its records are nil if they are corrupt, and the transaction then stays open.
-func (s *Salvage) applyOutcome(a *commitlog.Applied, records []byte) {
-	m := s.m
+func (s *State) applyOutcome(a *commitlog.Applied, records []byte) {
 	s.needFormat(entry.Format5)
-	m.passOutcome(int(a.Len), a.Timestamp)
+	s.edit.AppendOutcome(a)
 	o, err := entry.DecodeOutcome(records)
 	if err != nil || o.IsCommit && s.spansUnknown(o.Transaction) {
 		return
 	}
-	for _, id := range m.topics.transactions.ranges.partitionsOf(o.Transaction) {
-		m.decideRanges(m.topics.byID.Edit(id), o.Transaction, o.IsCommit)
-	}
+	s.edit.EndTransaction(o.Transaction, o.IsCommit)
 	for _, k := range o.Offsets {
 		// The next snapshot moves the cursors of a copy.
-		if t := m.topics.byName(k.Topic); t != nil && !t.IsCopy() {
-			m.setOffset(t, k.Group, 0, &entry.GroupOffset{Offset: min(k.Offset, int64(t.Next))}, new(Result))
+		if t, ok := s.m.Topic(k.Topic); ok && !t.IsCopy() {
+			s.edit.SetOffset(&t, k.Group, min(k.Offset, int64(t.Next)))
 		}
 	}
 }
 
 // spansUnknown reports whether a transaction that ends now may have had records in a lost entry.
-func (s *Salvage) spansUnknown(name record.Transaction) bool {
+func (s *State) spansUnknown(name record.Transaction) bool {
 	lost := s.transactions.lastUnknown
 	// The number of a copied transaction is an index in its source.
-	isCopied := len(s.m.topics.ownPartitionsOf(name)) < len(s.m.topics.transactions.ranges.partitionsOf(name))
+	isCopied := slices.ContainsFunc(s.edit.PartitionsOf(name), func(id uint64) bool { return s.edit.Topic(id).IsCopy() })
 	return lost != 0 && (name.Opened <= lost || isCopied)
 }
 
 // finishTransactions aborts what is open or unknown, and sets Aborted.
-func (s *Salvage) finishTransactions() {
+func (s *State) finishTransactions() {
 	m := s.m
 	if m.Format() < entry.Format5 {
 		return
@@ -106,13 +95,12 @@ func (s *Salvage) finishTransactions() {
 				s.Aborted = append(s.Aborted, AbortedRecords{r.Range, t.ID})
 			}
 		}
-		m.abortAllIn(t.ID)
+		s.edit.AbortOpen(t.ID)
 	}
 	for _, r := range s.transactions.unknown {
-		if m.topics.byID.Get(r.Topic).hasTransactions() {
-			m.topics.addAborted(manifest.AbortedRange{Range: r.Range, Topic: r.Topic, Index: m.Applied})
+		if t, _ := m.TopicByID(r.Topic); t.Transactions.IsUsed {
+			s.edit.Abort(r.Topic, r.Range)
 			s.Aborted = append(s.Aborted, r)
 		}
 	}
-	m.forgetTransactions()
 }
