@@ -80,8 +80,6 @@ type Config struct {
 	FirstFormat int
 	// FormatOf asks the node with that id for its Format. Nil: all nodes have this version.
 	FormatOf func(ctx context.Context, id string) (uint32, error)
-	// OldestFormatOf asks the node with that id for its OldestFormat. Nil: all nodes have this version.
-	OldestFormatOf func(ctx context.Context, id string) (uint32, error)
 	// Witnesses returns nodes that may belong to the cluster, according to a source other than this node's log. A
 	// starting node asks them, as well as its peers, whether its data is outdated. Nil: there are none.
 	Witnesses func() []string

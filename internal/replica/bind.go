@@ -122,8 +122,8 @@ func (r *Replica) Bootstrap(ctx context.Context, uuid string, servers []string) 
 	return err
 }
 
-// foundingLog stores the switch of the format in one write with the first configuration, so a founder of an older release
-// never serves an older format. If a power loss keeps only the configuration, the first leader migrates the empty log.
+// foundingLog stores the switch of the format in one write with the first configuration, so that a new cluster needs no
+// migration. If a power loss keeps only the configuration, the first leader migrates the empty log.
 type foundingLog struct {
 	raft.LogStore
 	setFormat []byte

@@ -81,7 +81,6 @@ type DiskLowError struct {
 	Holder       string   // the topic to trim; "" unless one holds the missing bytes
 	Missing      uint64   // the bytes to free on the leader
 	PackingLacks uint64   // the bytes that packing lacks to free any space
-	NeedsUpgrade bool     // never set
 	RetryAfter   time.Duration
 }
 

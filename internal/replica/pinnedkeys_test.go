@@ -144,8 +144,6 @@ func TestPinnedJobsFromFormat3AreIndexedAfterTheSwitch(t *testing.T) {
 		s.put("-ann")
 		s.compact()
 		s.requireRows(0, 1, 3)
-		_, err := s.find("bob")
-		require.ErrorIs(t, err, catalog.ErrPinsNotIndexed)
 
 		require.NoError(t, s.leader().r.Upgrade(t.Context()))
 		require.False(t, s.leader().r.Topics().Keys.IsIndexing(new(s.now())), "reads by key go on")

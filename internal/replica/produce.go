@@ -16,6 +16,14 @@ import (
 // BorrowBytes is the size from which Batch.IsBorrowed pays.
 const BorrowBytes = batcher.BorrowBytes
 
+// LegacyBatch returns a batch with one part for the default topic, in the layout from before topics. The service log.v1.Log writes it.
+func LegacyBatch(count uint32, records []byte, timestamp int64) Batch {
+	return Batch{
+		Legacy: true, Count: count, Timestamp: timestamp,
+		Parts: []record.Part{{Topic: record.DefaultTopic, Count: count, Records: records}},
+	}
+}
+
 // Submit queues a batch and does not wait for its commit. Batches of one caller are appended in the order of its calls.
 // After an error (*NotLeaderError, ErrDraining, *OverloadedError, *DiskLowError, *EmptyLogError, *GrowthError,
 // *UnknownProducerError, *ReusedError or *record.InvalidError) the call has certainly appended nothing. The PendingBatch
@@ -62,8 +70,6 @@ func (r *Replica) leaderForBatches() (admit.Leader, error) {
 
 // admitLeader adapts an engine to admit.Leader.
 type admitLeader struct{ e *engine }
-
-func (l admitLeader) Gate(b Batch) (Batch, error) { return b, nil }
 
 func (l admitLeader) CheckEmptyLog() error { return l.e.checkEmptyLog() }
 

@@ -45,9 +45,9 @@ func (r *Replica) UpdateTopic(ctx context.Context, name string, c record.TopicCo
 		if err := CheckGrowth(r.topics, &t.Topic, t.Config.With(c, fields)); err != nil {
 			return err
 		}
-		// An older format could not store these fields, so leave them out where there is nothing to clear.
-		const extended = record.SetsAppendOnly | record.SetsPartitions | record.SetsCompactionLag | record.SetsCompression
-		fields &^= extended &^ (t.Config.NonZero() | c.NonZero())
+		// Leave these fields out where there is nothing to clear, so that such an update writes no entry.
+		const optional = record.SetsAppendOnly | record.SetsPartitions | record.SetsCompactionLag | record.SetsCompression
+		fields &^= optional &^ (t.Config.NonZero() | c.NonZero())
 		if fields == 0 {
 			return nil
 		}

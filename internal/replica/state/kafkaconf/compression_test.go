@@ -47,7 +47,6 @@ func TestFormat4KeepsThePairWithoutItsNativeSetting(t *testing.T) {
 	got, err := Topic{Pairs: stored}.Alter(editsOf("segment.ms=7"))
 	require.NoError(t, err)
 	require.Equal(t, Topic{Pairs: stored + "segment.ms=7\n"}, got)
-	require.Equal(t, []string{"compression.type=zstd"}, AppliedFromFormat5(stored))
 	require.Equal(t, compressed, AdoptCompression(native{}, stored))
 	require.Zero(t, AdoptCompression(native{}, "compression.type=gzip\n"))
 }

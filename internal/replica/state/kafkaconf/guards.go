@@ -2,7 +2,6 @@ package kafkaconf
 
 import (
 	"math"
-	"strconv"
 
 	"github.com/logd-io/logd/internal/wire/record"
 )
@@ -44,21 +43,6 @@ func limitIn(settings record.KafkaSettings, name string, fallback int64) int64 {
 		return n
 	}
 	return fallback
-}
-
-// AppliedFromFormat5 returns, as name=value, those of a topic's settings that have no effect before format 5, and have one then.
-func AppliedFromFormat5(settings record.KafkaSettings) (lines []string) {
-	if AsksForCompression(settings) {
-		lines = append(lines, compressionType+"="+zstd)
-	}
-	for _, name := range []string{decompressedSetting, maxMessageSetting, afterSetting, beforeSetting} {
-		d, _ := lookUp(name)
-		n, isGiven := numberIn(settings, name)
-		if value := strconv.FormatInt(n, 10); isGiven && n >= 0 && value != d.fallback {
-			lines = append(lines, name+"="+value)
-		}
-	}
-	return lines
 }
 
 // MinInSync returns the topic's min.insync.replicas, or 0 if it was given none.

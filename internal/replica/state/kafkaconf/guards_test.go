@@ -31,12 +31,12 @@ func TestWritingADescriptionBackRestrictsNothing(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, NoGuards, GuardsOf(topic.Pairs))
 	require.Equal(t, SizeLimitsOf(""), SizeLimitsOf(topic.Pairs))
-	require.Empty(t, AppliedFromFormat5(topic.Pairs))
 }
 
 func TestKafkasDefaultOfAnHourAppliesIfATopicWasGivenIt(t *testing.T) {
 	topic := altered(t, native{}, "message.timestamp.after.max.ms=3600000;max.message.bytes=2000000;segment.ms=5")
-	require.Equal(t, []string{"max.message.bytes=2000000", "message.timestamp.after.max.ms=3600000"}, AppliedFromFormat5(topic.Pairs))
+	require.NotEqual(t, NoGuards, GuardsOf(topic.Pairs))
+	require.NotEqual(t, SizeLimitsOf(""), SizeLimitsOf(topic.Pairs))
 }
 
 func TestOnlyFormat5KeepsLogAppendTime(t *testing.T) {
