@@ -24,9 +24,6 @@ func NewConsumer(p entry.Progress, table *jobs.Table) Consumer {
 	return Consumer{p, slices.Collect(pagesOf(table, p.Next))}
 }
 
-// Extension returns a feature of c that needs format 4.
-func (c *Consumer) Extension() entry.Extension { return entry.ConsumerExtension(&c.Progress, c.Pages) }
-
 // Rows yields the rows of c's pages, by offset.
 func (c *Consumer) Rows(yield func(*jobs.Job) bool) {
 	for _, p := range c.Pages {

@@ -78,13 +78,13 @@ const (
 	maxFrameBytes = 2 << 20
 )
 
-// The versions that a node and a backup program agree on.
+// From 3 on, versions have the numbers of the formats.
 const (
-	VersionJobs      = 3 // the first with the jobs of format 3
-	VersionExtended  = 4 // the first with the settings of format 4
-	VersionLarge     = 5 // the first with the large records of format 5
-	VersionKeptNulls = 6 // the first with Topic.KeepsNulls
-	MaxVersion       = VersionKeptNulls
+	versionJobs = 3 // the first with the jobs of format 3
+	// VersionKeptNulls is the first version with Topic.KeepsNulls.
+	VersionKeptNulls = 6
+	// MaxVersion is the newest version that this release reads.
+	MaxVersion = VersionKeptNulls
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -114,9 +114,9 @@ func (h Header) version() uint32 {
 	case len(h.Topics) == 0:
 		return version
 	case format != 0:
-		return uint32(format) // from 3 on, versions have the numbers of the formats
+		return uint32(format)
 	case slices.ContainsFunc(h.Topics, needsRow), slices.ContainsFunc(h.Consumers, func(c Consumer) bool { return c.Pages != nil || c.Clean != 0 }):
-		return VersionJobs
+		return versionJobs
 	}
 	return versionTopics
 }
@@ -133,9 +133,6 @@ func (h Header) neededFormat() (format int) {
 	}
 	return format
 }
-
-// VersionOf returns the lowest version that can have an extension. From 3 on, versions have the numbers of the formats.
-func VersionOf(x entry.Extension) uint32 { return uint32(x.Format()) }
 
 // Batch is a batch of an export.
 type Batch struct {

@@ -92,7 +92,7 @@ func TestAnExportKeepsSettledLettersWhereverItEnds(t *testing.T) {
 	for _, end := range []record.Offset{0, 5, 12} {
 		h, _, err := Check(bytes.NewReader(writeQueue(t, NewConsumer(p, table), end)))
 		require.NoError(t, err)
-		require.EqualValues(t, VersionExtended, h.version())
+		require.EqualValues(t, entry.FormatExtended, h.version())
 		restored := jobs.New(0)
 		for _, page := range h.Consumers[0].Pages {
 			restored.Replace(page)

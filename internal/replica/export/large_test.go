@@ -33,7 +33,7 @@ func TestOnlyVersion5HasALargeRecord(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, w.Batch(large))
 	require.NoError(t, w.End())
-	require.EqualValues(t, VersionLarge, binary.LittleEndian.Uint32(file.Bytes()[len(magic):]))
+	require.EqualValues(t, entry.Format5, binary.LittleEndian.Uint32(file.Bytes()[len(magic):]))
 
 	r, err := NewReader(bytes.NewReader(file.Bytes()))
 	require.NoError(t, err)
@@ -51,7 +51,7 @@ func TestOnlyVersion5HasALargeRecord(t *testing.T) {
 	_, err = r.Next()
 	require.ErrorContains(t, err, "exceeds the limit")
 
-	relabelled := binary.LittleEndian.AppendUint32([]byte(magic), VersionExtended)
+	relabelled := binary.LittleEndian.AppendUint32([]byte(magic), entry.FormatExtended)
 	relabelled = appendChecksum(append(relabelled, file.Bytes()[len(relabelled):headerBytes-4]...), 0)
 	_, err = NewReader(bytes.NewReader(append(relabelled, file.Bytes()[headerBytes:]...)))
 	require.ErrorContains(t, err, "version 4 cannot have")

@@ -199,7 +199,8 @@ func TestItFollowsCommitsPastALostRebalance(t *testing.T) {
 		c := entry.GroupCommit{Group: "g", Member: member, Generation: generation, Time: now, Offsets: []entry.GroupOffset{{Topic: "a", Offset: offset}}}
 		return entry.AppendGroupCommit(entry.BeginData(nil, 1), &c)
 	}
-	p := newPair(t, entry.NewestFormat, write("a", "a", "a", "a", "a"), rebalance(0, entry.GroupStable, 2, entry.GroupChange{Put: []entry.Member{{ID: "x"}}}))
+	p := newPair(t, entry.NewestFormat, creation("a", record.TopicConfig{}), write("a", "a", "a", "a", "a"),
+		rebalance(0, entry.GroupStable, 2, entry.GroupChange{Put: []entry.Member{{ID: "x"}}}))
 	version := func() uint64 {
 		g, _ := p.salvaged.Group("g")
 		return g.Version

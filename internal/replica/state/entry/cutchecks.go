@@ -34,15 +34,6 @@ func (k *CutCheck) fields(c *row.Codec) {
 	})
 }
 
-// DoubtsExtension returns the feature of format 5 that a partition with those settings and offsets needs, or "". Format 4 has
-// only DoubtfulBefore, and only in a topic with keys.
-func DoubtsExtension(c record.TopicConfig, doubtfulBefore, revivedBefore record.Offset) Extension {
-	if revivedBefore > 0 || doubtfulBefore > 0 && c.Keys == record.NoKeys {
-		return CheckedCutExtension
-	}
-	return ""
-}
-
 // CutChecks returns the checks that the entry carries.
 func (c Control) CutChecks() (checks []*CutCheck) {
 	switch {

@@ -191,45 +191,6 @@ func (c *MirrorChange) Check() error {
 	return errors.Join(errs...)
 }
 
-// RowExtension returns a feature of a topic's row that needs format 4 or 5.
-func RowExtension(name string, c record.TopicConfig, settings record.KafkaSettings) Extension {
-	return (&TopicChange{Name: name, Config: c, KafkaSettings: settings}).Extension()
-}
-
-// SizeExtension returns the feature that a partition with that machine.Topic.LargestPart needs, or "".
-func SizeExtension(largestPart uint32) Extension {
-	if largestPart == 0 {
-		return ""
-	}
-	return LargeExtension
-}
-
-// topicExtension returns a feature of the patterns or bindings that needs format 4 or 5, and the topic that uses it.
-func (c *MirrorChange) topicExtension() (_ Extension, topic string) {
-	var found finding
-	for _, p := range c.Patterns {
-		if c.Restore.IsSet {
-			found.note(RestoreExtension, p)
-		}
-		found.note(NameExtension(strings.ReplaceAll(p, "*", "x")), p)
-	}
-	for i := range c.Bindings {
-		b := &c.Bindings[i]
-		if b.AppendOnlyFrom != 0 {
-			found.note(appendOnlyExtension, b.Name)
-		}
-		if b.Tombstones != (SourceTombstones{}) {
-			found.note(TombstonesExtension, b.Name)
-		}
-		found.note(DoubtsExtension(b.Config, b.Keys.DoubtfulBefore, b.Keys.RevivedBefore), b.Name)
-		if b.Keys.DoubtfulBefore != 0 {
-			found.note(partitionsExtension, b.Name)
-		}
-		found.note(RowExtension(b.Name, b.Config, b.KafkaSettings), b.Name)
-	}
-	return found.extension, found.topic
-}
-
 // ChangeMirror returns the control entry of a change that Check accepts.
 func ChangeMirror(c MirrorChange) []byte {
 	if c.NeedsTables() {

@@ -51,11 +51,6 @@ func (t Topic) Describe(age time.Duration, clusterSize int64) []Setting {
 	return all
 }
 
-// DescribeBroker is DescribeBrokerOf for one voter.
-func DescribeBroker(age time.Duration, createsTopics bool) []Setting {
-	return DescribeBrokerOf(1, age, createsTopics)
-}
-
 // DescribeBrokerOf returns the settings of the broker, for a cluster with that many voters and that retention period.
 func DescribeBrokerOf(voters int, age time.Duration, createsTopics bool) []Setting {
 	return []Setting{

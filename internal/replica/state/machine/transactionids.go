@@ -198,14 +198,6 @@ func (m *Machine) TransactionalID(id string) (TransactionalID, bool) {
 	return TransactionalID{}, false
 }
 
-// TransactionalIDOf returns the id that a producer has, if any.
-func (m *Machine) TransactionalIDOf(producerID int64) (TransactionalID, bool) {
-	if m.topics == nil {
-		return TransactionalID{}, false
-	}
-	return m.TransactionalID(m.topics.transactions.ids.byProducer[producerID])
-}
-
 // TransactionalIDsFrom yields the ids in order, beginning at a name.
 func (m *Machine) TransactionalIDsFrom(first string) iter.Seq[TransactionalID] {
 	return func(yield func(TransactionalID) bool) {
