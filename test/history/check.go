@@ -74,7 +74,7 @@ type Report struct {
 	Conflicts  int // conditional produces that met a conflict
 	Taken      int // deliveries by cursors and queues
 	Outputs    int // outputs appended by a call that also marks an input as done
-	Leases     int // leases of format 3
+	Leases     int // those that were checked
 }
 
 // maxViolationsPerRule is how many violations of one rule a report keeps. One fault often causes many.

@@ -69,7 +69,7 @@
 //
 // The rules for consumers apply only if each has reached the end of its topic. The history must have all dead letters
 // (Conn.AddLetter), no rewind, and no ProduceStream request that marks a record as done. A queue's settings come from a
-// recorded SetQueue. Leases are checked once such a call has shown format 3; from then on, the settings must not change.
+// recorded SetQueue. Leases are checked from the end of the first such call; from then on, the settings must not change.
 //
 // The clients define the sessions. Clients of a plaintext sidecar that name no session share one. A client that
 // moves between proxies carries its position along.

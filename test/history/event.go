@@ -86,7 +86,7 @@ type Event struct {
 
 // Job holds the details of an event of a queue.
 type Job struct {
-	Lease   uint64 `json:"lease,omitempty"` // the number in the receipt; in format 3 it grows with each lease of a job
+	Lease   uint64 `json:"lease,omitempty"` // the number in the receipt; it grows with each lease of a job
 	Attempt int    `json:"attempt,omitempty"`
 	Worker  string `json:"worker,omitempty"` // Take
 	Key     uint64 `json:"key,omitempty"`    // Take: a hash of the record's key; 0: it has none
@@ -97,7 +97,6 @@ type Job struct {
 
 	// These belong to Settings.
 
-	Format3     bool          `json:"format3,omitempty"`
 	ByKey       bool          `json:"by_key,omitempty"`
 	MaxAttempts int           `json:"max_attempts,omitempty"`
 	MaxInFlight int           `json:"max_in_flight,omitempty"`

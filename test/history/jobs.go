@@ -26,18 +26,16 @@ type queueChecker struct {
 	*Report
 	events   []Event
 	settings Job
-	format3  int64 // from this time on, the cluster has format 3
+	knownAt  int64 // from this time on, the settings are known
 }
 
 // checkQueue checks the rules for jobs. inputs are by index in the topic's log.
 func (a *crossTopicChecker) checkQueue(topic *checker, events []int, inputs []input) {
-	q := queueChecker{Report: a.Report, events: a.h.Events, format3: Forever}
+	q := queueChecker{Report: a.Report, events: a.h.Events, knownAt: Forever}
 	for _, i := range events {
-		if e := &q.events[i]; e.Op == Settings && e.Job.Format3 {
+		if e := &q.events[i]; e.Op == Settings {
 			q.settings = *e.Job
-			q.format3 = min(q.format3, e.End)
-		} else if e.Op == Settings && q.format3 == Forever {
-			q.settings = *e.Job
+			q.knownAt = min(q.knownAt, e.End)
 		}
 	}
 	var inFlight []span
@@ -104,9 +102,9 @@ func (q *queueChecker) mayBeRedriven(in *input, from, to int64, ops ...Op) bool 
 	})
 }
 
-// checkLeases checks a job's leases, and returns their spans. It skips a job that may have been delivered before format 3.
+// checkLeases checks a job's leases, and returns their spans. It skips a job that may have been delivered before the settings were known.
 func (q *queueChecker) checkLeases(in *input) (held []span) {
-	if slices.ContainsFunc(in.takes, func(i int) bool { return q.events[i].Start < q.format3 }) {
+	if slices.ContainsFunc(in.takes, func(i int) bool { return q.events[i].Start < q.knownAt }) {
 		return nil
 	}
 	leases := q.leasesOf(in)

@@ -50,8 +50,8 @@ func (q *queueScript) jobs(answer any) logv1.JobsClient {
 	return logv1.NewJobsClient(q.conn("x", answer))
 }
 
-func (q *queueScript) set(firstTrackedLetter *uint64) {
-	_, _ = q.client("x", &logv1.Queue{FirstTrackedLetter: firstTrackedLetter, Settings: &logv1.QueueSettings{
+func (q *queueScript) set() {
+	_, _ = q.client("x", &logv1.Queue{Settings: &logv1.QueueSettings{
 		LeaseMs: new(uint32(leaseMs)), BackoffMs: new(uint64(backoffMs)), MaxAttempts: new(uint32(3)), MaxInFlight: new(uint32(2)), ByKey: new(true),
 	}}).SetQueue(q.ctx, &logv1.SetQueueRequest{Topic: "jobs", Queue: "c"})
 }
@@ -146,11 +146,13 @@ func checkQueueFault(t *testing.T, name string, rule history.Rule, run func(*que
 	}}.check(t, name)
 }
 
-func TestOnlyFormat3KeepsLeases(t *testing.T) {
+func TestLeasesAreCheckedOnceTheSettingsAreKnown(t *testing.T) {
 	checkQueueFault(t, "a new leader delivers a running job", history.Leased, func(q *queueScript) {
-		q.set(either(q, nil, new(uint64)))
+		if either(q, false, true) {
+			q.set()
+		}
 		q.take(0, 1)
-		q.set(new(uint64))
+		q.set()
 		q.run(0, 1)
 	})
 }
@@ -159,7 +161,7 @@ func TestJobViolationsAreFound(t *testing.T) {
 	for rule, cases := range jobFaults {
 		for name, run := range cases {
 			checkQueueFault(t, name, rule, func(q *queueScript) {
-				q.set(new(uint64))
+				q.set()
 				run(q)
 			})
 		}

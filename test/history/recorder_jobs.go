@@ -76,7 +76,7 @@ func (c *Conn) invokeQueue(req queueRequest, reply any, call func() error) error
 	case *logv1.Queue:
 		s := resp.GetSettings()
 		e.Op, e.Outcome, e.End, e.Job = Settings, OK, c.r.now(), &Job{
-			Format3: resp.FirstTrackedLetter != nil, Duration: millis(s.GetLeaseMs()), ByKey: s.GetByKey(),
+			Duration: millis(s.GetLeaseMs()), ByKey: s.GetByKey(),
 			MaxAttempts: int(s.GetMaxAttempts()), MaxInFlight: int(s.GetMaxInFlight()), Backoff: millis(s.GetBackoffMs()),
 		}
 		c.add(e)
