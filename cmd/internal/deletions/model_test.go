@@ -18,6 +18,10 @@ type model struct {
 	leaders   []*voter  // the voters that may have led since the last check
 	calmSince time.Time // the last election, or the last check at which the voters' files were not in force
 
+	backups    map[string]*savedTopic // the newest of each topic
+	erasedAt   map[string]time.Time   // the last call that may count as an erasure, by the topic's bare name
+	restoredAt time.Time              // the end of the last restore
+
 	groups      map[string]*group
 	electedAt   time.Time
 	longestStop time.Duration // of all voters at once
@@ -86,6 +90,11 @@ type item struct {
 	onlyQueue     string  // other queues skip it
 	letter        *letter // nil unless it is one
 	isFromCluster bool    // it is a tick or a dead letter
+
+	restoredAt        time.Time // zero unless it was restored
+	cloneOf           *item     // nil unless it is in a backup, or was restored
+	isRenamed         bool      // it was restored under another name than the one in its headers
+	isDeletionUnknown bool      // it was restored from a backup that lacks its key's tombstone
 
 	step int // orders the records of different partitions; 0 until the next check
 }

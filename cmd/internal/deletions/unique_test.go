@@ -85,10 +85,10 @@ func (w *world) finishUnique(t *topic, j *job, receipt string) {
 }
 
 // checkUnchangedKey judges a dead letter that a redrive has appended. It becomes the key's newest record, so it must not undo
-// a deletion.
+// a deletion. But "a restored backup does not know of deletions whose tombstones were gone before the copy was made".
 func (w *world) checkUnchangedKey(t *topic, l *letter) {
 	isOfThisTopic := l.original.offset < t.next() && t.records[l.original.offset] == l.original
-	if isOfThisTopic && l.original.deletedBy != nil {
+	if isOfThisTopic && l.original.deletedBy != nil && !l.original.isDeletionUnknown {
 		w.violation("exists again", "a redrive has revived the deleted key of %s", describeRecord(t, l.original))
 	}
 }

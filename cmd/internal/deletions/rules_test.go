@@ -343,7 +343,8 @@ func (m *model) mustDelete(t *topic, r *item) deadlines {
 	isPassed := !v.KeepUnfinished || t.lastOfBatch(r) < t.passed() && !t.awaitsLag(r)
 	if isPassed && !t.mayKeepStart() {
 		// "A record may outlive its age by about 3% or a few seconds."
-		if age, why := m.ageOf(t, v); age > 0 && time.Since(r.appendedAt) >= age {
+		// A restored one goes "within one more age if the log has younger records before" it.
+		if age, why := m.ageOf(t, v); age > 0 && min(time.Since(r.appendedAt), time.Since(r.restoredAt)) >= age {
 			due[why] = age*3/100 + shortWhile
 		}
 		if v.RetainSize > 0 && v.Keys != record.KeysNewest && t.minBytes(r) > v.RetainSize {

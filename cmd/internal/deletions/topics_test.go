@@ -131,8 +131,9 @@ func (w *world) noteTrim(t *topic, before uint64, c cause) {
 	t.trim(before, c)
 }
 
-// retryAfterGrowth retries an erasure once if its error asks for that. A topic block can add partitions at any moment.
-func retryAfterGrowth(erase func() (client.Erasure, error)) (client.Erasure, error) {
+// tryErasure retries an erasure once if its error asks for that. A topic block can add partitions at any moment.
+func (w *world) tryErasure(t *topic, erase func() (client.Erasure, error)) (client.Erasure, error) {
+	defer func() { w.erasedAt[t.base()] = time.Now() }()
 	erasure, err := erase()
 	if err != nil && strings.HasSuffix(err.Error(), "during the erasure; retry") {
 		return erase()
@@ -142,9 +143,10 @@ func retryAfterGrowth(erase func() (client.Erasure, error)) (client.Erasure, err
 
 func (w *world) eraseAll(t *topic) {
 	w.call("erase all", t.name, func(ctx context.Context, cl *client.Client) error {
-		_, err := retryAfterGrowth(func() (client.Erasure, error) { return cl.Topic(t.name).EraseAll(ctx) })
+		_, err := w.tryErasure(t, func() (client.Erasure, error) { return cl.Topic(t.name).EraseAll(ctx) })
 		return err
 	}, func() {
+		w.listErasedRecords(t, func(*item) bool { return true }) // "For logd erase -all, list all offsets."
 		for _, p := range w.erasedWith(t) {
 			w.noteTrim(p, p.next(), allErased)
 		}
@@ -159,7 +161,7 @@ func (w *world) eraseRecord(t *topic, r *item) {
 		return // which redriven copies it finds depends on the letters that remain, and null values look alike
 	}
 	w.call("erase record", fmt.Sprint(r.offset, " of ", t.name), func(ctx context.Context, cl *client.Client) error {
-		erasure, err := retryAfterGrowth(func() (client.Erasure, error) { return cl.Topic(t.shown).Erase(ctx, r.offset) })
+		erasure, err := w.tryErasure(t, func() (client.Erasure, error) { return cl.Topic(t.shown).Erase(ctx, r.offset) })
 		if apierr.ReasonOf(err) == apierr.ReasonPartitioned { // a block has added partitions, and the error asks for one
 			erasure, err = cl.Topic(t.base()+":0").Erase(ctx, r.offset)
 		}
@@ -175,13 +177,16 @@ func (w *world) eraseRecord(t *topic, r *item) {
 			}
 		}
 		return nil
-	}, func() { w.noteErasure(t, isCopy) })
+	}, func() {
+		w.listErasedRecords(t, isCopy)
+		w.noteErasure(t, isCopy)
+	})
 }
 
 func (w *world) eraseKey(t *topic, key string) {
 	var deletedIn []*topic
 	w.call("erase key", key+" of "+t.name, func(ctx context.Context, cl *client.Client) error {
-		erasure, err := retryAfterGrowth(func() (client.Erasure, error) { return cl.Topic(t.name).EraseKey(ctx, []byte(key)) })
+		erasure, err := w.tryErasure(t, func() (client.Erasure, error) { return cl.Topic(t.name).EraseKey(ctx, []byte(key)) })
 		if t.transaction != nil && erasure.ID == 0 { // it waits for a record that it may have to erase
 			return fmt.Errorf("%w: %w", errExpected, err)
 		}
@@ -205,6 +210,7 @@ func (w *world) eraseKey(t *topic, key string) {
 		for _, p := range deletedIn {
 			w.appendTombstone(p, key)
 		}
+		w.listErasedKey(t, key)
 		w.noteErasure(t, func(r *item) bool { return r.key == key })
 	})
 }
@@ -269,6 +275,7 @@ func (w *world) pack(compacted *topic) {
 	}, func() {
 		if compacted != nil {
 			compacted.forceCompaction()
+			w.erasedAt[compacted.base()] = time.Now()
 		}
 		if !canWait {
 			return

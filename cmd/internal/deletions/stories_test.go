@@ -16,6 +16,7 @@ var stories = []func(w *world, t *topic, detour func() bool){
 	auditTrail, periodicJobs, settledLetters, overlappingBatches, formatSwitch,
 	changingPolicy, laggingCompaction, disputedLag, growingTopic, movedKeys, cutKeys, splitMajority, busyNeighbour,
 	groupCleanup, uniqueJobs, forgottenJobs, returningJobs, replayedTopic, lateCompaction, changingCompression, waitingTransactions,
+	undoneDeletion, crowdedRestore,
 }
 
 // tell runs a story on a new topic, and then random steps.
@@ -210,17 +211,22 @@ func fullCluster(w *world, t *topic, detour func() bool) {
 
 // busyNeighbour gives a small topic the oldest records, and then lets a topic with many partitions exceed the cluster's size.
 func busyNeighbour(w *world, t *topic, _ func() bool) {
-	w.reload(w.byRole(), change{"Retain.Age": 0, "Retain.Size": smallCluster})
-	for _, other := range sorted(w.topics) { // what earlier stories have left would lower the common level
-		if !isExempt(other.config) && other.lowest < other.next() {
-			w.trim(other, other.next())
-		}
-	}
+	w.shareSmallCluster()
 	for range 3 {
 		w.produce(t, 8<<10, 0, "")
 	}
 	w.fillPartitions("busy")
 	w.countIf("spared beside many partitions", t.lowest == 0)
+}
+
+// shareSmallCluster limits the cluster's size, and trims what earlier stories have left in the topics that share it.
+func (w *world) shareSmallCluster() {
+	w.reload(w.byRole(), change{"Retain.Age": 0, "Retain.Size": smallCluster})
+	for _, t := range sorted(w.topics) {
+		if !isExempt(t.config) && t.lowest < t.next() {
+			w.trim(t, t.next())
+		}
+	}
 }
 
 // fillPartitions exceeds the cluster's size with a new topic, whose partitions are each smaller than a tenth of it.

@@ -109,6 +109,9 @@ func (w *world) checkUnexpired(t *topic, name string) {
 	if g == nil {
 		return // it is native, and no group has its name
 	}
+	if g.activeAt.Before(w.restoredAt) {
+		return // a restore makes the cluster forget for how long any group has been idle
+	}
 	overdue := min(w.idleTime(g)-week, time.Since(w.electedAt)-expiryInterval, time.Since(w.doubtedAt))
 	switch why := w.protection(t, name); {
 	case overdue <= expiryInterval+shortWhile:

@@ -47,6 +47,8 @@ var steps = []step{
 	{1, (*world).eraseAll},
 	{2, (*world).pack},
 	{2, func(w *world, _ *topic) { w.pack(nil) }},
+	{3, (*world).backUp},
+	{3, (*world).restoreSome},
 
 	{6, func(w *world, t *topic) { w.setQueue(t, pick(w, consumerNames...), w.draw(queueChoices, 6)) }},
 	{8, onQueue(func(w *world, t *topic, q *queue) {

@@ -29,11 +29,19 @@ type listener struct {
 
 func (l listener) Addr() net.Addr { return l.addr }
 
+// firstFreePort lies above the ports of the nodes.
+const firstFreePort = 10_000
+
 func (n *network) listen(_, address string) (net.Listener, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.listeners[address] = bufconn.Listen(256 << 10)
-	return listener{n.listeners[address], net.TCPAddrFromAddrPort(netip.MustParseAddrPort(address))}, nil
+	addr := net.TCPAddrFromAddrPort(netip.MustParseAddrPort(address))
+	if addr.Port == 0 {
+		addr.Port = firstFreePort + len(n.listeners)
+	}
+	l := bufconn.Listen(256 << 10)
+	n.listeners[addr.String()] = l
+	return listener{l, addr}, nil
 }
 
 func (n *network) dial(ctx context.Context, _, address string) (net.Conn, error) {
@@ -44,6 +52,10 @@ func (n *network) dial(ctx context.Context, _, address string) (net.Conn, error)
 		return nil, syscall.ECONNREFUSED
 	}
 	return l.DialContext(ctx)
+}
+
+func (n *network) dialTCP(ctx context.Context, address string) (net.Conn, error) {
+	return n.dial(ctx, "tcp", address)
 }
 
 func (n *network) join(self membership.Member) membership.Participant {

@@ -3,7 +3,6 @@ package deletions
 import (
 	"context"
 	"fmt"
-	"net"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -18,6 +17,7 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/internal/clients/cli"
 	"github.com/logd-io/logd/internal/cluster/membership"
 	"github.com/logd-io/logd/internal/process/telemetry"
 	"github.com/logd-io/logd/internal/testutil"
@@ -36,6 +36,7 @@ type cluster struct {
 	t       *testing.T
 	network *network
 	admin   *tlsconf.Source
+	certs   tlsconf.Files // those of admin
 	nodes   []*node
 	log     testutil.Log
 
@@ -88,7 +89,10 @@ func startCluster(t *testing.T, voters, firstFormat int) *cluster {
 // issueCertificates gives the nodes and the client certificates for an hour. All nodes are down.
 func (c *cluster) issueCertificates() {
 	ca := tlstest.NewCA(c.t, "test")
-	c.admin = ca.Source(c.t, tlsconf.RoleAdmin, principal)
+	c.certs = ca.Files(c.t, tlsconf.RoleAdmin, principal)
+	var err error
+	c.admin, err = tlsconf.Load(c.certs)
+	require.NoError(c.t, err)
 	for _, n := range c.nodes {
 		certs := ca.Files(c.t, tlsconf.RoleStorage, n.file.Name)
 		n.file = new(changed(*n.file, change{"TLS": config.TLS{CAFile: certs.CA, CertFile: certs.Cert, KeyFile: certs.Key}}))
@@ -112,9 +116,7 @@ func (c *cluster) start(n *node) {
 	require.NoError(c.t, err)
 	n.client, err = client.Dial(a.Addr(), c.admin.Client(tlsconf.ALPNgRPC, tlsconf.RoleStorage, n.file.Name),
 		grpc.WithStaticStreamWindowSize(4<<20), grpc.WithStaticConnWindowSize(4<<20),
-		grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
-			return c.network.dial(ctx, "tcp", address)
-		}))
+		grpc.WithContextDialer(c.network.dialTCP))
 	require.NoError(c.t, err)
 	ctx, drain := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
@@ -123,6 +125,14 @@ func (c *cluster) start(n *node) {
 		defer close(ended)
 		ended <- a.Run(ctx)
 	}()
+}
+
+// connect returns the flags with which a command reaches the leader.
+func (c *cluster) connect() *cli.Connect {
+	return &cli.Connect{
+		Address: c.leader().agent.Addr(), Certs: cli.Certs{CACert: c.certs.CA, Cert: c.certs.Cert, Key: c.certs.Key},
+		Timeout: callTimeout, Dialer: c.network.dialTCP,
+	}
 }
 
 // stop ends a node as SIGTERM does.

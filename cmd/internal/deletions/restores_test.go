@@ -1,0 +1,303 @@
+package deletions
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/cmd/internal/topicrestore"
+	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/replica/export"
+	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/pkg/client"
+)
+
+// This file has the rules of "Restoring one topic" in docs/reference/operations.md: "The topic returns with its settings,
+// partitions, offsets, cursors, groups, queues and dead letters." The model changes no other topic, so neither may the cluster.
+
+// restore has the arguments of logd topic restore.
+type restore struct {
+	*savedTopic
+	as            string // "": the topic's own name
+	replaces      bool
+	listsErasures bool // false: -no-erasures
+	retainAge     *time.Duration
+}
+
+func (r *restore) target() string { return cmp.Or(r.as, r.name) }
+
+// restoreSome restores the topic, or else another one. Without any backup, it makes one.
+func (w *world) restoreSome(t *topic) {
+	if len(w.backups) == 0 {
+		w.backUp(t)
+		return
+	}
+	r := restore{savedTopic: cmp.Or(w.backups[t.base()], pick(w, sorted(w.backups)...)), replaces: !w.oneIn(6), listsErasures: !w.oneIn(3)}
+	if r.name == record.DefaultTopic || w.oneIn(4) {
+		r.as = "beside"
+	}
+	if w.oneIn(4) {
+		r.retainAge = new(time.Hour)
+	}
+	w.restore(r)
+}
+
+// restore runs the command's own code, with its private node on the cluster's network.
+func (w *world) restore(r restore) {
+	if slices.ContainsFunc(w.voters, func(v *voter) bool { return v.file.Topics.Max != config.DefaultNode().Topics.Max }) {
+		return // a quota would leave the restore unfinished
+	}
+	dir := w.t.TempDir()
+	defer func() { require.NoError(w.t, os.RemoveAll(dir)) }()
+	source, err := export.NewReader(bytes.NewReader(r.file))
+	require.NoError(w.t, err)
+	o := topicrestore.Options{
+		Topic: r.name, As: r.as, Source: topicrestore.Source{Backup: source}, WorkDir: filepath.Join(dir, "work"), Replace: r.replaces, RetainAge: r.retainAge,
+		Approve: func(*topicrestore.Plan) error { return nil }, Listen: w.cluster.network.listen,
+	}
+	details := fmt.Sprintf("%s of %s as %s, replace %t, age %v", r.name, r.madeAt.UTC().Format(timeFormat), r.target(), r.replaces, *cmp.Or(r.retainAge, new(time.Duration)))
+	if r.listsErasures {
+		list := filepath.Join(dir, "erased.jsonl")
+		require.NoError(w.t, os.WriteFile(list, []byte(r.erasureList()), 0o600))
+		o.Erasures, err = topicrestore.ReadErasures(list, r.name)
+		require.NoError(w.t, err)
+		details += fmt.Sprintf(", erasures %q", r.erasureList())
+	}
+	w.call("restore", details, func(ctx context.Context, _ *client.Client) error {
+		_, err := topicrestore.Run(ctx, cli.Env{}, w.cluster.connect(), o)
+		return w.expectRefusal(&r, err)
+	}, func() { w.noteRestore(&r) })
+}
+
+func (s *savedTopic) isErased(r *item) bool { return s.erasedRecords[r.identity()] }
+
+// erasureList returns the file for -erasures. It names each dead letter too, which is the remedy where an erasure cannot tell
+// whether a letter is a copy.
+func (s *savedTopic) erasureList() string {
+	var list strings.Builder
+	for _, key := range s.erasedKeys {
+		fmt.Fprintf(&list, `{"key":%q}`+"\n", key)
+	}
+	for _, t := range s.partitions {
+		for _, r := range filter(t.records, s.isErased) {
+			fmt.Fprintf(&list, `{"topic":%q,"partition":%d,"offsets":%d}`+"\n", t.base(), t.number(), r.offset)
+		}
+	}
+	return list.String()
+}
+
+// expectRefusal turns an error into a refusal if the manual lists it, and its condition may hold.
+func (w *world) expectRefusal(r *restore, err error) error {
+	if err == nil {
+		return nil
+	}
+	present := w.withLetters(r.target())
+	for _, refusal := range []struct {
+		name, text string
+		mayApply   bool
+	}{
+		{"records", "exists, and has had records", !r.replaces && slices.ContainsFunc(present, (*topic).hasHadRecords)},
+		{"a protection", "cannot be replaced", slices.ContainsFunc(present, w.mayResistRestore)},
+		{"an erasure", "-no-erasures is refused", !r.listsErasures && !w.erasedAt[r.name].Before(r.madeAt)},
+		{"the cluster's size", "retention could delete their records", r.sharesClusterSize() && w.anyAccepts(w.voters, func(f *config.Node) bool { return f.Retain.Size > 0 })},
+	} {
+		if refusal.mayApply && strings.Contains(err.Error(), refusal.text) {
+			w.counts["refusal of restore for "+refusal.name]++
+			return fmt.Errorf("%w: %w", errExpected, err)
+		}
+	}
+	w.violation("call failed", "restore of %s: %v", r.name, err)
+	return err
+}
+
+func (t *topic) hasHadRecords() bool { return t.next() > 0 }
+
+// mayResistRestore reports whether a topic is "protected, append-only, or declared in a topic block".
+func (w *world) mayResistRestore(t *topic) bool {
+	return t.config.AppendOnly || w.isProtected(t) || w.anyAccepts(w.voters, func(file *config.Node) bool {
+		_, isDeclared := blockOf(file, t.name)
+		return isDeclared
+	})
+}
+
+func (r *restore) sharesClusterSize() bool {
+	return r.retainAge == nil && slices.ContainsFunc(r.partitions, func(t *topic) bool { return t.name == r.name && !isExempt(t.config) })
+}
+
+// checkSparesNeighbours follows: it refuses "a topic without its own retention, if it would take other topics beyond the
+// cluster's retain.size". Once the topic is back, that size would be a cause for their deletions.
+func (w *world) checkSparesNeighbours(r *restore) {
+	size := int64(w.voters[0].file.Retain.Size)
+	if size == 0 || !r.sharesClusterSize() || !w.isSettled() {
+		return
+	}
+	others := filter(sorted(w.topics), func(t *topic) bool { return sourceOf(t.name) != r.target() })
+	if used, added := minSharedBytes(others), minSharedBytes(r.partitions); used > 0 && used+added > size {
+		w.violation("not refused", "the restore of %s adds %d bytes to the %d of other topics, and the cluster's size is %d", r.name, added, used, size)
+	}
+}
+
+// minSharedBytes returns a lower bound of what topics count towards the cluster's size. It leaves out the records that may have
+// gone since the last check, and the values that compress: short ones, which are text, and copies.
+func minSharedBytes(topics []*topic) (sum int64) {
+	const shortValue = 100
+	for _, t := range filter(topics, func(t *topic) bool { return !isExempt(t.config) }) {
+		for _, r := range t.readable() {
+			if len(r.allowed) == 0 && !r.isErased && r.copyOf == nil && len(r.value) > shortValue {
+				sum += int64(minStoredBytes(r.value))
+			}
+		}
+	}
+	return sum
+}
+
+// noteRestore replaces the present topic and its dead letters by the saved ones.
+func (w *world) noteRestore(r *restore) {
+	if r.erasureList() == "" { // an erasure makes the topic smaller
+		w.checkSparesNeighbours(r)
+	} else {
+		w.counts["erasure in a restore"]++
+	}
+	for _, t := range w.withLetters(r.target()) {
+		if t.hasHadRecords() {
+			w.checkRemovable(t)
+		}
+		if t.hasHadRecords() && !r.replaces {
+			w.violation("not refused", "a restore without -replace has deleted topic %s", t.name)
+		}
+		delete(w.topics, t.name)
+	}
+	w.restoredAt = time.Now()
+	seen := w.observe()
+	for _, t := range cloneTopics(r.partitions) {
+		t.name = r.target() + strings.TrimPrefix(t.name, r.name)
+		if seen[t.name] == nil {
+			w.violation("deleted without a cause", "the restore of %s has left out %s", r.name, t.name)
+		}
+		t.id = seen[t.name].Id
+		t.noteReturn(r)
+		if r.target() != r.name {
+			t.noteRenaming(seen[t.name])
+		}
+		t.noteNewOffsets(r, seen[t.name])
+		w.topics[t.name] = t
+	}
+	// No erased record may return. So the model erases also after -no-erasures, which the command had to refuse.
+	first := w.topics[r.target()]
+	for _, key := range r.erasedKeys {
+		w.noteErasure(first, func(x *item) bool { return x.key == key })
+	}
+	w.noteErasure(first, r.isErased)
+}
+
+// noteReturn changes a saved partition by "What a backup keeps" in docs/reference/operations.md.
+func (t *topic) noteReturn(r *restore) {
+	if r.retainAge != nil && t.base() == r.target() {
+		t.configure(changed(t.config, change{"RetainAge": *r.retainAge}))
+	}
+	t.changedAt = time.Now()
+	t.start = reportedStart{}
+	t.requests = nil // "A retry of a batch from before the restore appends it again."
+	for _, x := range t.records {
+		x.restoredAt = time.Now()
+		x.isPacked = false
+		x.isDeletionUnknown = x.deletedBy != nil && !x.deletedBy.isReadable()
+		x.note("restored as %s", t.name)
+	}
+	for _, q := range t.queues {
+		for _, j := range q.jobs {
+			j.note("restored")
+		}
+	}
+}
+
+// noteRenaming follows: "With -as, queues lose their schedules." A record for one queue of the original becomes a job of each
+// queue that has yet to pass it.
+func (t *topic) noteRenaming(s *seenTopic) {
+	for _, x := range t.records {
+		x.isRenamed = true
+	}
+	for _, q := range t.queues {
+		q.config = changed(q.config, change{"Cron": "", "CronZone": "", "SkipOverlap": false})
+		for _, x := range t.readable() {
+			if x.onlyQueue != "" && x.onlyQueue != q.name && q.jobs[x.offset] == nil && s.queues[q.name].jobs[x.offset] != nil {
+				q.add(x, true)
+			}
+		}
+	}
+}
+
+// noteNewOffsets is the only rule for the offsets after the backup's end: "New records get the offsets of the lost ones." So the
+// partition ends where it did, but for one tombstone of each listed key.
+func (t *topic) noteNewOffsets(r *restore, s *seenTopic) {
+	listed := slices.Clone(r.erasedKeys)
+	for t.next() < s.Next {
+		got := s.records[t.next()]
+		i := slices.Index(listed, string(got.GetKey()))
+		if i < 0 || !got.GetTombstone() {
+			return // checkNewRecords judges it
+		}
+		listed = slices.Delete(listed, i, i+1)
+		t.append(&item{batch: t.next(), key: string(got.Key), isTombstone: true, appendedAt: time.Unix(0, got.AppendTime)})
+	}
+}
+
+// undoneDeletion restores a topic with jobs in each state, from a backup that still has erased records.
+func undoneDeletion(w *world, t *topic, detour func() bool) {
+	onLetters((*world).deleteTopic)(w, t) // those of an earlier topic
+	w.setTopic(t, change{"RetainAge": time.Hour, "Keys": pick(w, record.NoKeys, record.KeysHistory)})
+	q := w.newQueue(t, nil, 6)
+	w.produceSome(t, 24*time.Hour)
+	w.work(t, q, giveUp, giveUp, giveUp, ack, abandon)
+	w.rewindCursor(t, "one", 2)
+	w.commit(t, "two", 1)
+	w.backUp(t)
+	saved := w.backups[t.name]
+	require.NotNil(w.t, saved)
+	w.eraseKey(t, keys[0])
+	w.eraseRecord(t, t.records[1])
+	w.produceSome(t, 0)
+	w.restore(restore{savedTopic: saved, listsErasures: true})
+	if !detour() {
+		w.deleteTopic(t)
+	}
+	w.restore(restore{savedTopic: saved, replaces: true})
+	w.restore(restore{savedTopic: saved, replaces: true, listsErasures: true})
+	t = w.topics[t.name]
+	w.checkEachKey()
+	w.work(t, t.queues[q.name], ack, giveUp)
+	w.redrive(t, t.queues[q.name])
+	w.readCursor(t, "one")
+}
+
+// crowdedRestore restores a topic beside a neighbour, with which it would exceed the cluster's size.
+func crowdedRestore(w *world, t *topic, _ func() bool) {
+	w.shareSmallCluster()
+	fill := func(t *topic) {
+		for range 3 {
+			w.produce(t, smallCluster/5, 0, "")
+		}
+	}
+	fill(t)
+	w.backUp(t)
+	saved := w.backups[t.name]
+	require.NotNil(w.t, saved)
+	w.deleteTopic(t)
+	w.createTopic("neighbour", nil)
+	require.Contains(w.t, w.topics, "neighbour")
+	fill(w.topics["neighbour"])
+	w.sleep(reportDelay + time.Second)
+	w.restore(restore{savedTopic: saved, replaces: true, listsErasures: true})
+	w.restore(restore{savedTopic: saved, replaces: true, listsErasures: true, retainAge: new(time.Hour)})
+	w.sleep(25 * time.Second)
+	w.deleteTopic(w.topics["neighbour"])
+}
