@@ -13,6 +13,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/wire/apiconf"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
+	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
@@ -216,13 +217,14 @@ func (s *session) write(ctx context.Context, resp *nodev1.ReadResponse, more inb
 		for _, t := range resp.GetTopics() {
 			b := (&pair{name: t.GetName(), source: t}).binding()
 			switch p := s.current.find(t.GetName()); {
-			case s.current.losesNulls(t): // a restore has brought the topic since the last survey
-				return errReplan
 			case s.current.isFlowing(t) && p.knows(t.GetCompaction()): // a survey has bound it
 				continue
 			case s.current.isFlowing(t): // the retention period in the stream may be outdated
 				b = p.binding()
 			case p != nil && p.target.GetWritten(): // a restored source may use the id of the old copy again
+				return errReplan
+			case apiconf.FromNode(t).Keys == record.KeysNewest:
+				// A restore may have brought it with null values that are no tombstones. Only a description says where they end.
 				return errReplan
 			}
 			b.Keys = keysOf(t)

@@ -36,15 +36,11 @@ func (p *pair) hasOutdatedTombstones() bool {
 	return lacksErasure || lacksKeptNulls || target.NullsEnd < min(source.NullsEnd, next) || target.MinHorizon < source.MinHorizon
 }
 
-// losesNulls reports whether the target would take null values of a source's topic for tombstones, and delete their keys.
-func (c *comparison) losesNulls(t *nodev1.MirrorTopic) bool {
-	return t.GetCompaction().GetKeptNullsEnd() > 0 && c.target.GetFormat() < entry.Format6
-}
-
-// stopForNulls keeps all bindings and records from a copy that would lose null values.
+// stopForNulls sends no bindings and records to a target that would take null values for tombstones, and delete their keys.
 func (c *comparison) stopForNulls(p *pair) {
 	mayBeBound := p.state == New || p.state == Outdated || p.state == Gap || p.isFlowing()
-	if mayBeBound && stateOf(c.link) != entry.Promote && c.losesNulls(p.source) {
+	losesNulls := tombstonesOf(p.source).KeptNullsEnd > 0 && c.target.GetFormat() < entry.Format6
+	if losesNulls && mayBeBound && stateOf(c.link) != entry.Promote {
 		p.stop(Refused, "its null values from before format 5 need format 6: run logd operator upgrade in the target")
 	}
 }

@@ -6,6 +6,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
+	"github.com/logd-io/logd/internal/wire/protocol"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"
@@ -81,4 +83,54 @@ func TestAnErasureEndsTheWaitOfADeletedKeyForAnotherRecord(t *testing.T) {
 	}
 	a.dropTombstones("k", 6)
 	a.await(func() bool { records, err := a.records("k"); return err == nil && len(records) == 1 })
+}
+
+// keepNulls makes a source describe the topic "k" as if a migration had kept its null values below offset 2.
+func keepNulls(source *cluster) {
+	editStreams(source, func(response any) {
+		d, _ := response.(*nodev1.Description)
+		for _, t := range d.GetTopics() {
+			if t.GetName() == "k" && t.GetCompaction() != nil {
+				t.Compaction.KeptNullsEnd = 2
+			}
+		}
+	})
+}
+
+func TestKeptNullValuesStopTheirTopicUntilTheTargetHasFormat6(t *testing.T) {
+	ctx, a, b := twoSites(t)
+	a.setKeys("k", client.KeysHistory) // so that the source does keep the null values
+	a.put("k", "x")
+	a.putNull("k", "x")
+	a.produce("plain", 1)
+	m := newMirror(a, b)
+	keepNulls(&m.source)
+	seeInFormat(&m.target, protocol.Oldest)
+	require.NoError(t, m.run(ctx, &task{isCatchUp: true}))
+	require.Equal(t, Refused, topicOf(m.Last(), "k").State)
+	require.Contains(t, topicOf(m.Last(), "k").Problem, "run logd operator upgrade in the target")
+	require.Nil(t, b.copyOf("k"))
+	require.NoError(t, checkEqual(a, b, "plain"))
+
+	redial(&m.target)
+	require.NoError(t, m.run(ctx, &task{isCatchUp: true}))
+	require.Empty(t, m.Last().Problems)
+	require.NoError(t, checkEqual(a, b, "k"))
+	require.EqualValues(t, 2, b.copyOf("k").GetCompaction().GetKeptNullsEnd())
+	require.False(t, must(m.inspect(ctx, "")).find("k").hasOutdatedTombstones(), "the bindings would never end")
+}
+
+func TestOnlyASurveyBindsANewTopicThatCouldLoseNullValues(t *testing.T) {
+	_, a, b := twoSites(t)
+	mirrorOnce(a, b)
+	m := &stepper{from: a, Mirror: newMirror(a, b)}
+	require.NoError(t, m.survey())
+	defer m.crash()
+	a.setKeys("k", client.KeysNewest)
+	a.put("k", "x")
+	require.ErrorIs(t, m.copy(9), errReplan)
+	require.Nil(t, b.copyOf("k"))
+
+	mirrorOnce(a, b)
+	require.NoError(t, checkEqual(a, b, "k"))
 }

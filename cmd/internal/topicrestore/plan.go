@@ -73,10 +73,14 @@ func (j *job) makePlan(ctx context.Context) (*Plan, error) {
 	if err := j.noteLastErasure(ctx, p); err != nil {
 		return nil, err
 	}
-	if err := j.checkNulls(ctx, d); err != nil {
+	imported, err := j.imported(ctx)
+	if err != nil {
 		return nil, err
 	}
-	if err := j.noteReturns(ctx, p); err != nil {
+	if err := checkNulls(imported, d); err != nil {
+		return nil, err
+	}
+	if err := j.noteReturns(ctx, p, imported); err != nil {
 		return nil, err
 	}
 	if err := j.notePresent(ctx, p, d); err != nil {
@@ -117,24 +121,17 @@ func (j *job) noteLastErasure(ctx context.Context, p *Plan) error {
 
 // checkNulls refuses a topic whose null values the cluster would take for tombstones. The copy would stop for them too, but
 // only after the restore has deleted the present topic.
-func (j *job) checkNulls(ctx context.Context, target *description) error {
-	imported, err := j.imported(ctx)
-	if err != nil {
-		return err
-	}
-	keepsNulls := func(t *nodev1.MirrorTopic) bool { return t.GetCompaction().GetKeptNullsEnd() > 0 }
-	if target.GetFormat() < entry.Format6 && slices.ContainsFunc(imported.GetTopics(), keepsNulls) {
-		return fmt.Errorf("nothing was changed: topic %q has null values from before format 5, which need format 6: run logd operator upgrade first", j.Topic)
+func checkNulls(imported, target *description) error {
+	for _, t := range imported.GetTopics() {
+		if t.GetCompaction().GetKeptNullsEnd() > 0 && target.GetFormat() < entry.Format6 {
+			return fmt.Errorf("nothing was changed: topic %q has null values from before format 5, which need format 6: run logd operator upgrade first", t.GetName())
+		}
 	}
 	return nil
 }
 
-func (j *job) noteReturns(ctx context.Context, p *Plan) error {
+func (j *job) noteReturns(ctx context.Context, p *Plan, imported *description) error {
 	limits, err := j.cluster.retention(ctx)
-	if err != nil {
-		return err
-	}
-	imported, err := j.imported(ctx)
 	if err != nil {
 		return err
 	}
