@@ -63,10 +63,6 @@ func TestRestoredAndRebuiltClustersKeepConsumersAndRefuseOldTokens(t *testing.T)
 
 	ok(topics.RewindCursor(ctx, &logv1.RewindCursorRequest{Topic: "default", Cursor: "first"}))
 	require.EqualValues(t, 2, admin.ok("backup")[8], "a cursor needs version 2")
-	old, err := nodev1.NewNodeClient(conn).FetchStream(ctx, &nodev1.FetchRequest{ForBackup: true})
-	require.NoError(t, err)
-	_, err = old.Recv()
-	require.ErrorContains(t, err, "or cursors")
 
 	user.ok("produce -topic orders a b c d e")
 	user.ok("produce -topic large", strings.Repeat("x", 300<<10)) // so that the backup is resumed

@@ -283,7 +283,7 @@ refused together with the one before it. Each progress update (a cursor's commit
 ack) has a line too, labelled "mark".
 
 Retained batches whose entries have left the log come first, with the type "packed". Erased
-records are shown as placeholders.
+records are shown as placeholders. Only the records of an accepted batch have offsets.
 
 With -format json, each entry is an object on its own line. The node must be stopped. The
 command changes nothing.`,

@@ -118,7 +118,7 @@ Without offsets, you also need permission to consume <topic>.dead. Its cursor re
 keeps the progress, so you can interrupt and retry the command. If a job cannot be redriven in
 place, the command appends its dead letter to the topic, which needs permission to produce. The
 other queues skip that record; cursors and plain readers see it. This happens if the queue has
-forgotten the job, as after -dead-age, if a server is too old, or if you may not delete the queue.
+forgotten the job, as after -dead-age, or if you may not delete the queue.
 
 In a topic with keys, the letter of a forgotten job is left out if its key was deleted or written
 since. The command warns of it, and the letter stays in <topic>.dead. If retention has deleted the

@@ -35,7 +35,7 @@ The command's environment has these variables, each with LOGD_RECORD_ before its
 
 logd work waits for its server and its topic. -address is a proxy or any node. After a first
 SIGINT or SIGTERM it lets the running commands finish; a second one kills them. A command that
-fails during this shutdown costs its record no attempt, unless the server is too old for that.
+fails during this shutdown costs its record no attempt.
 On Linux, killing logd work also kills the process group of each running command.`,
 		Examples: `work -topic orders -queue mail -j 4 -- ./send.sh
 work -topic orders -queue thumbnails -max-time 5m -give-up-code 65 -- python3 resize.py`,

@@ -25,9 +25,7 @@ func tokenAddCommand() cli.Command {
 		Synopsis: "Make a bearer token, and add it to a token file",
 		Long: `Prints a new random token, and appends its hash to the file of listener.token_file. The token
 itself is stored nowhere. A running proxy accepts it within two seconds. To revoke a token,
-remove its line.
-
-Proxies before v0.5.0 refuse a file in which a token has an expiry, so upgrade them first.`,
+remove its line.`,
 		Examples: "token add -file tokens shop\ntoken add -file tokens -expires 90d shop",
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			file := fs.String("file", "", "the token `file`, which is created if it is missing. Required")

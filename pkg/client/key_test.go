@@ -120,7 +120,7 @@ func TestReadsByKeyFollowAScanInOneTopic(t *testing.T) {
 		}()
 		s.respond(&logv1.ReadKeyResponse{TopicId: 7, More: true, Next: 50})
 		s.respond(errUnavailable)
-		read := s.respond(&logv1.ReadKeyResponse{TopicId: 7, More: true, Next: 61, DeletedBefore: 60, Records: []*logv1.Record{{Offset: 60}}}).(*logv1.ReadKeyRequest)
+		read := s.respond(&logv1.ReadKeyResponse{TopicId: 7, More: true, Next: 61, DeletedBefore: 60, Records: []*logv1.Record{{Offset: 60}}}).(*logv1.ReadKeyRangeRequest)
 		last := <-s.calls
 		require.Equal(s, []uint64{7, 50}, []uint64{read.TopicId, read.Offset})
 		last.response <- &logv1.ReadKeyResponse{DeletedBefore: 60}

@@ -27,7 +27,7 @@ type stepper struct {
 	*Mirror
 	from    *site
 	session *session
-	stream  nodev1.Mirror_ReadClient
+	stream  nodev1.Mirror_ReadPagesClient
 	cancel  func()
 	unsent  *nodev1.ReadResponse
 }

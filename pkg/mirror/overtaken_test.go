@@ -10,7 +10,7 @@ import (
 )
 
 // openSession returns a mirror that has surveyed the sites, and its stream.
-func openSession(ctx context.Context, a, b *site) (*session, nodev1.Mirror_ReadClient) {
+func openSession(ctx context.Context, a, b *site) (*session, nodev1.Mirror_ReadPagesClient) {
 	a.t.Helper()
 	s := &session{Mirror: newMirror(a, b), task: &task{}}
 	require.NoError(a.t, s.survey(ctx))
