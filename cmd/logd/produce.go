@@ -90,14 +90,15 @@ produce -topic orders -expected-offset 42 paid shipped`,
 				if err := input.check(fs, values); err != nil {
 					return err
 				}
-				c, err := connect.DialForWrites(ctx)
+				leader, err := connect.FindLeader(ctx)
 				if cli.IsSet(fs, "key") && !cli.IsSet(fs, "cert") && err != nil {
 					err = fmt.Errorf("%w; to set the key of records, use -record-key", err)
 				}
 				if err != nil {
 					return err
 				}
-				defer c.Close()
+				defer leader.Close()
+				c := leader.Client
 				var in produce.Input
 				switch {
 				case len(values) > 0:
