@@ -58,7 +58,6 @@ func TestRead(t *testing.T) {
 		"CR alone":                  {Parser{}, "a\rb\r", "=a\rb\r;", "-delimiter"},
 		"UTF-16 by default":         {Parser{}, "\xff\xfea\x00\r\x00\n\x00", "=a;", "read as text"},
 		"UTF-16 without a mark":     {Parser{}, "a\x00", "=a\x00;", "save it as UTF-8"},
-		"truncated UTF-16":          {Parser{Format: Text}, "\xff\xfea\x00\n\x00b\x00c", "=a;", "line 2: the text begins like UTF-16, but is truncated"},
 		"UTF-32":                    {Parser{}, "\xff\xfe\x00\x00a\x00\x00\x00", "", "save it as UTF-8"},
 		"big-endian UTF-32":         {Parser{}, "\x00\x00\xfe\xff\x00\x00\x00a", "", "save it as UTF-8"},
 		"a part of a mark":          {Parser{Delimiter: ";"}, "\xef\xbb;\xff\xfe", "=\xef\xbb;=\xff\xfe;", ""},

@@ -2,10 +2,9 @@ package files
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
 	"io"
-	"slices"
+	"regexp"
 	"unicode/utf8"
 
 	"golang.org/x/text/encoding/unicode"
@@ -18,32 +17,9 @@ const Mark = "\ufeff"
 // TrimMark removes the Mark with which a line of decoded text begins, if any.
 func TrimMark(line []byte) []byte { return bytes.TrimPrefix(line, []byte(Mark)) }
 
-var errInvalidUTF16 = errors.New("the text begins like UTF-16, but is truncated, corrupt or in another encoding: save it as UTF-8")
-
 // newDecoder is the one way from bytes to text. It drops a byte-order mark, and converts to UTF-8 if the mark is that of
 // UTF-16. All other bytes pass unchanged.
-func newDecoder() transform.Transformer { return lossless{unicode.BOMOverride(transform.Nop)} }
-
-// lossless fails where the library would silently write U+FFFD for half of a UTF-16 character.
-type lossless struct{ transform.Transformer }
-
-func (l lossless) Transform(dst, src []byte, atEOF bool) (nDst, nSrc int, err error) {
-	nDst, nSrc, err = l.Transformer.Transform(dst, src, atEOF)
-	in, out := src[:nSrc], dst[:nDst]
-	replaced := bytes.Count(out, []byte("\ufffd"))
-	if replaced == 0 || bytes.HasSuffix(in, out) { // nothing was converted
-		return nDst, nSrc, err
-	}
-	for unit := range slices.Chunk(in, 2) {
-		if string(unit) == "\xff\xfd" || string(unit) == "\xfd\xff" { // the text's own U+FFFD
-			replaced--
-		}
-	}
-	if replaced > 0 {
-		return bytes.Index(out, []byte("\ufffd")), nSrc, errInvalidUTF16
-	}
-	return nDst, nSrc, err
-}
+func newDecoder() transform.Transformer { return unicode.BOMOverride(transform.Nop) }
 
 // Decode returns what r contains, without a byte-order mark, and in UTF-8 if the mark is that of UTF-16.
 func Decode(r io.Reader) io.Reader { return transform.NewReader(r, newDecoder()) }
@@ -61,17 +37,16 @@ func HasMark(head []byte) bool {
 // UTF8 is Decode for bytes in memory. If they have no line feed, their carriage returns become line feeds.
 func UTF8(content []byte) ([]byte, error) {
 	out, _, err := transform.Bytes(newDecoder(), content)
-	if bytes.HasPrefix(out, []byte{0}) && HasMark(content) { // UTF-32 begins like UTF-16 with a zero
-		return nil, errInvalidUTF16
-	}
 	if !bytes.ContainsRune(out, '\n') {
 		out = bytes.ReplaceAll(out, []byte{'\r'}, []byte{'\n'})
 	}
 	return out, err
 }
 
+var comment = regexp.MustCompile(`(#|^//|\s//).*`)
+
 // Text is UTF8 for content that cannot be binary. It refuses any other encoding, in which a name like "zoë" would
-// silently match nothing.
+// silently match nothing. A comment may have any encoding, so that it never keeps a node from starting.
 func Text(content []byte) ([]byte, error) {
 	text, err := UTF8(content)
 	if err != nil {
@@ -80,7 +55,8 @@ func Text(content []byte) ([]byte, error) {
 	number := 0
 	for line := range bytes.Lines(text) {
 		number++
-		if !utf8.Valid(line) || bytes.IndexByte(line, 0) >= 0 {
+		isValid := utf8.Valid(line) || utf8.Valid(comment.ReplaceAll(line, nil))
+		if !isValid || bytes.IndexByte(line, 0) >= 0 {
 			return nil, fmt.Errorf("line %d has invalid UTF-8 or a zero byte: save it as UTF-8", number)
 		}
 	}

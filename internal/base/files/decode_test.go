@@ -50,12 +50,12 @@ func TestBytesWithoutAMarkPassUnchanged(t *testing.T) {
 	}
 }
 
-func TestHalfACharacterOfUTF16IsAnError(t *testing.T) {
-	for _, content := range []string{"\xff\xfea\x00b", "\xff\xfea\x00\x3d\xd8", "\xff\xfea\x00\x3d\xd8\xfd\xff", "\xfe\xff\x00a\xde\x00\x00b"} {
-		texts, errs := decodings(content)
-		require.Equal(t, []string{"a", "a", "a"}, texts, "%q", content)
-		for _, err := range errs {
-			require.ErrorContains(t, err, "save it as UTF-8", "%q", content)
-		}
-	}
+func TestACommentMayHaveAnyEncoding(t *testing.T) {
+	const content = "# Zo\xeb\na = 1 // Zo\xeb\n"
+	text, err := files.Text([]byte(content))
+	require.NoError(t, err)
+	require.Equal(t, content, string(text))
+
+	_, err = files.Text([]byte(content + "spiffe://zo\xeb\n"))
+	require.ErrorContains(t, err, "line 3 has invalid UTF-8")
 }

@@ -52,8 +52,7 @@ func TestReadTextDecodesOrNamesTheEncoding(t *testing.T) {
 		"\ufeff\xeb":                    "line 1 has invalid UTF-8",
 		"a\x00\n\x00":                   "zero byte",
 		"\x00\x00\xfe\xff\x00\x00\x00a": "line 1 has invalid UTF-8",
-		"\xff\xfe\x00\x00a\x00\x00\x00": "another encoding",
-		"\xff\xfea\x00\n":               "truncated",
+		"\xff\xfe\x00\x00a\x00\x00\x00": "zero byte",
 	} {
 		_, err := files.ReadText(fileWith(t, content), files.MaxText)
 		require.ErrorContains(t, err, cause, "%q", content)
