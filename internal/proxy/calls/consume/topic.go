@@ -3,7 +3,6 @@ package consume
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -116,5 +115,5 @@ func (svc *Service) lookUpTopicID(ctx context.Context, t *tail, key *hubKey) (re
 		// The missing topic counts as an empty log, in which a stream can wait only at offset 0.
 		return t.cursor == 0, apierr.OutOfRange{Offset: uint64(t.cursor)}
 	}
-	return errors.As(err, new(apierr.NotRead)) || errors.As(err, new(apierr.Behind)) || errors.As(err, new(apierr.Overloaded)), err
+	return apierr.CanRetryIdempotent(err), err
 }

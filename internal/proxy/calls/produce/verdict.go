@@ -34,9 +34,10 @@ func verdictOf(err error) verdict {
 		// An error of the transport does not show how far the batch got. Taking it for a refusal could append twice.
 		return outcomeUnknown
 	}
-	switch info.Reason {
-	case apierr.ReasonNotLeader, apierr.ReasonDraining, apierr.ReasonOverloaded, apierr.ReasonNotSent:
+	if apierr.CanRetry(err) {
 		return refusedForNow
+	}
+	switch info.Reason {
 	case apierr.ReasonSequenceGap, apierr.ReasonUnknownProducer, apierr.ReasonFenced:
 		return refusedSequence
 	case apierr.ReasonInvalid:

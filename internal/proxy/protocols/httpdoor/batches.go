@@ -12,6 +12,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/logd-io/logd/internal/base/files"
 	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/internal/wire/recordjson"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -85,7 +86,7 @@ func splitLines(text []byte) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
 		for line := range bytes.Lines(text) {
 			// Each of several concatenated files may have a byte order mark.
-			if !yield(bytes.TrimSpace(bytes.TrimPrefix(line, []byte("\ufeff"))), nil) {
+			if !yield(bytes.TrimSpace(files.TrimMark(line)), nil) {
 				return
 			}
 		}
