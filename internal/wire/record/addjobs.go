@@ -1,11 +1,11 @@
 package record
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"google.golang.org/protobuf/encoding/protowire"
 )
@@ -28,30 +28,12 @@ var newJobSchema = schema{
 	protowire.VarintType, protowire.VarintType, protowire.VarintType, protowire.VarintType,
 }
 
-// JobOptions is what a log.v1.NewJob has besides its Part.
-type JobOptions struct {
-	RequestID string
-	When
-}
-
-// When says when a job runs. At most one field is set.
-type When struct {
-	At       int64 // Unix nanoseconds; see DelayUntil
-	Delay    time.Duration
-	Priority Priority
-}
-
-// HasJobIDs reports whether any job has a request id.
-func HasJobIDs(jobs []JobOptions) bool {
-	return slices.ContainsFunc(jobs, func(j JobOptions) bool { return j.RequestID != "" })
-}
-
-// ParseAddJobs is ParseSchedule for a log.v1.AddJobsRequest. Each job is a part. If HasJobIDs, each part is a group.
-func ParseAddJobs(req []byte, limit int) ([]Part, []JobOptions, error) {
-	var jobs []JobOptions
+// ParseAddJobs is ParseSchedule for a log.v1.AddJobsRequest. Each job is a part. If any job has a request id, each part is a
+// group, and ids has the id of each job, or "". Otherwise ids is nil.
+func ParseAddJobs(req []byte, limit int) (_ []Part, ids []string, _ error) {
 	parts, err := parseGroup(req, limit, Overhead+DueBytes, func(b *batchParser, msg []byte) (Part, error) {
-		p, options, err := b.jobPart(msg)
-		jobs = append(jobs, options)
+		p, id, err := b.jobPart(msg)
+		ids = append(ids, id)
 		return p, err
 	})
 	if invalid, ok := errors.AsType[*InvalidError](err); ok {
@@ -60,8 +42,8 @@ func ParseAddJobs(req []byte, limit int) ([]Part, []JobOptions, error) {
 		}
 		return nil, nil, restate(err, strings.Replace(invalid.Field, "parts", "jobs", 1), invalid.Why)
 	}
-	if err != nil || !HasJobIDs(jobs) {
-		return parts, jobs, err
+	if err != nil || cmp.Or(ids...) == "" {
+		return parts, nil, err
 	}
 	if parts[0].Done != nil {
 		return nil, nil, &InvalidError{"done", "jobs with request ids are appended one by one, so they cannot finish an input together; omit the ids, since done already makes a retry safe"}
@@ -69,11 +51,11 @@ func ParseAddJobs(req []byte, limit int) ([]Part, []JobOptions, error) {
 	for i := range parts {
 		parts[i].Joined = false
 	}
-	return parts, jobs, nil
+	return parts, ids, nil
 }
 
 // jobPart decodes a log.v1.NewJob.
-func (b *batchParser) jobPart(msg []byte) (p Part, job JobOptions, err error) {
+func (b *batchParser) jobPart(msg []byte) (p Part, id string, err error) {
 	var rec []byte
 	err = newJobSchema.each(msg, func(num protowire.Number, data []byte, n uint64) (err error) {
 		switch num {
@@ -84,15 +66,13 @@ func (b *batchParser) jobPart(msg []byte) (p Part, job JobOptions, err error) {
 		case newJobCondition:
 			err = p.mergeCondition(data)
 		case newJobRequestID:
-			job.RequestID = string(data)
+			id = string(data)
 		case newJobAt:
-			job.When = When{At: int64(n)}
+			p.When = When{At: int64(n)}
 		case newJobDelay:
-			job.When = When{}
-			job.Delay, err = DelayOf("delay_ms", n)
+			p.When, err = whenAfter(n)
 		case newJobPriority:
-			job.When = When{}
-			job.Priority, err = PriorityOf("priority", n)
+			p.When, err = whenAtPriority(n)
 		case newJobExpected:
 			p.Expected = Offset(n)
 			p.Conditional = true
@@ -103,21 +83,19 @@ func (b *batchParser) jobPart(msg []byte) (p Part, job JobOptions, err error) {
 	})
 	switch {
 	case err != nil:
-	case len(job.RequestID) > maxID:
-		err = &InvalidError{"request_id", fmt.Sprintf("%d bytes exceed the limit of %d", len(job.RequestID), maxID)}
-	case p.Delete && job.When != When{}:
-		err = &InvalidError{"delete", "a deletion takes effect at once, so it has no due time or priority"}
+	case len(id) > maxID:
+		err = &InvalidError{"request_id", fmt.Sprintf("%d bytes exceed the limit of %d", len(id), maxID)}
 	case p.AsksForKeys():
 		err = CheckKey(KeyField(rec))
 	}
 	if err != nil {
-		return p, job, err
+		return p, id, err
 	}
 	begin := len(b.records)
 	if err := b.addWithKey(rec, nil); err != nil {
-		return p, job, restate(err, "record", err.Error())
+		return p, id, restate(err, "record", err.Error())
 	}
 	p.Count = 1
 	p.Records = slices.Clip(b.records[begin:])
-	return p, job, p.checkComplete()
+	return p, id, p.checkComplete()
 }

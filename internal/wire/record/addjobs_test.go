@@ -25,7 +25,7 @@ func encodeJobs(t testing.TB, done string, all ...*logv1.NewJob) []byte {
 // checkAddJobs requires that ParseAddJobs reads what protobuf reads, if both accept the bytes.
 func checkAddJobs(t *testing.T, b []byte) error {
 	var req logv1.AddJobsRequest
-	parts, options, err := record.ParseAddJobs(b, 1000)
+	parts, ids, err := record.ParseAddJobs(b, 1000)
 	if err := errors.Join(err, proto.Unmarshal(b, &req)); err != nil {
 		return err
 	}
@@ -33,12 +33,20 @@ func checkAddJobs(t *testing.T, b []byte) error {
 	for i, want := range req.GetJobs() {
 		p := parts[i]
 		when := record.When{At: want.GetAt(), Delay: time.Duration(want.GetDelayMs()) * time.Millisecond, Priority: record.Priority(want.GetPriority())}
-		require.Equal(t, record.JobOptions{RequestID: want.GetRequestId(), When: when}, options[i])
+		require.Equal(t, when, p.When)
+		if ids != nil || want.GetRequestId() != "" {
+			require.Equal(t, want.GetRequestId(), ids[i])
+		}
+		sent := record.AppendRequest{Producer: [16]byte{1}, Count: 1}
+		p.Joined = false
+		received, err := record.ParseAppend(append(record.AppendPartHead(sent.HeadOfParts(), &p, len(p.Records)), p.Records...))
+		require.NoError(t, err)
+		require.Equal(t, p, received.Parts[0], "an append stream carries all of a job")
 		require.Equal(t, want.GetTopic(), p.Topic)
 		require.Equal(t, string(want.GetRecord().GetKey()), string(p.FirstKey()))
 		require.Equal(t, want.GetCondition() != nil, p.If != nil)
 		require.Equal(t, want.ExpectedOffset != nil, p.Conditional)
-		require.Equal(t, i > 0 && !record.HasJobIDs(options), p.Joined)
+		require.Equal(t, i > 0 && ids == nil, parts[i].Joined)
 		require.NoError(t, record.CheckBatch(p.Records, 1))
 	}
 	return nil

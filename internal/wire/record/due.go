@@ -73,22 +73,64 @@ func DelayUntil(nanos int64, now time.Time) (time.Duration, error) {
 	return delay, nil
 }
 
+// When says when a job runs. At most one field is set, and none means now.
+type When struct {
+	At       int64 // Unix nanoseconds
+	Delay    time.Duration
+	Priority Priority
+}
+
+func whenAfter(ms uint64) (w When, err error) {
+	w.Delay, err = DelayOf("delay_ms", ms)
+	return w, err
+}
+
+func whenAtPriority(n uint64) (w When, err error) {
+	w.Priority, err = PriorityOf("priority", n)
+	return w, err
+}
+
+// DelayFrom returns how long after now the job is due, from 0 to MaxDelay. Beyond that, the error is an *InvalidError.
+func (w When) DelayFrom(now time.Time) (time.Duration, error) {
+	if w.At != 0 {
+		return DelayUntil(w.At, now)
+	}
+	return w.Delay, nil
+}
+
+// CheckDueTimes returns the first error of DelayFrom among the parts.
+func CheckDueTimes(parts []Part, now time.Time) error {
+	for i := range parts {
+		if _, err := parts[i].When.DelayFrom(now); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // Field numbers of log.v1.ScheduleRequest.
 const scheduleAt, scheduleDelay = 3, 4
 
 var scheduleSchema = schema{protowire.BytesType, protowire.BytesType, protowire.VarintType, protowire.VarintType}
 
-// ParseDelay returns how long after now a log.v1.ScheduleRequest is due, from 0 to MaxDelay. The error is a *StructureError
-// or an *InvalidError.
-func ParseDelay(req []byte, now time.Time) (delay time.Duration, err error) {
+// ParseSchedule is ParseProduceBatch for a log.v1.ScheduleRequest. It sets each part's When, and leaves space for Part.Schedule.
+func ParseSchedule(req []byte, limit int) ([]Part, error) {
+	parts, err := parseGroup(req, limit, Overhead+DueBytes, (*batchParser).part)
+	if err != nil {
+		return nil, err
+	}
+	var when When
 	err = scheduleSchema.each(req, func(num protowire.Number, _ []byte, n uint64) (err error) {
 		switch num {
 		case scheduleAt:
-			delay, err = DelayUntil(int64(n), now)
+			when = When{At: int64(n)}
 		case scheduleDelay:
-			delay, err = DelayOf("delay_ms", n)
+			when, err = whenAfter(n)
 		}
 		return err
 	})
-	return delay, err
+	for i := range parts {
+		parts[i].When = when
+	}
+	return parts, err
 }

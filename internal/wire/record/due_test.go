@@ -43,6 +43,17 @@ func checkDue(t *testing.T, rec []byte, number uint64) {
 	require.Equal(t, stored, copied, "a client that produces what it has read schedules nothing")
 }
 
+// parseDelay returns the delay of a ScheduleRequest, after it has added two parts.
+func parseDelay(req []byte, now time.Time) (time.Duration, error) {
+	part := &logv1.TopicRecords{Topic: "t", Records: []*logv1.Record{{}}}
+	records, _ := proto.Marshal(&logv1.ScheduleRequest{Parts: []*logv1.TopicRecords{part, part}})
+	parts, err := record.ParseSchedule(append(records, req...), record.MaxBytes)
+	if err != nil {
+		return 0, err
+	}
+	return parts[1].When.DelayFrom(now)
+}
+
 func FuzzDue(f *testing.F) {
 	for _, seed := range []string{"", "\x18", "\x18\x05\x18", "\x18\x05\x18\x00\x0a\x01a", "\x20\xff\xff\xff\xff\x7f"} {
 		f.Add([]byte(seed), uint64(1<<48-1))
@@ -50,7 +61,7 @@ func FuzzDue(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte, number uint64) {
 		checkDue(t, b, number)
 		var req logv1.ScheduleRequest
-		if delay, err := record.ParseDelay(b, time.Unix(0, 0)); err == nil && proto.Unmarshal(b, &req) == nil {
+		if delay, err := parseDelay(b, time.Unix(0, 0)); err == nil && proto.Unmarshal(b, &req) == nil {
 			require.EqualValues(t, max(req.GetAt(), int64(req.GetDelayMs())*1e6), delay)
 			require.NoError(t, record.CheckDelay("", delay))
 		}
@@ -66,7 +77,7 @@ func TestADueTimeIsInvisibleInRandomRecords(t *testing.T) {
 	}
 }
 
-func TestParseDelay(t *testing.T) {
+func TestTheDelayOfASchedule(t *testing.T) {
 	const refused, limit = -1, int64(record.MaxDelay)
 	at := func(ns int64) *logv1.ScheduleRequest {
 		return &logv1.ScheduleRequest{Due: &logv1.ScheduleRequest_At{At: ns}}
@@ -80,7 +91,7 @@ func TestParseDelay(t *testing.T) {
 	} {
 		encoded, err := proto.Marshal(req)
 		require.NoError(t, err)
-		got, err := record.ParseDelay(encoded, time.Unix(0, 100))
+		got, err := parseDelay(encoded, time.Unix(0, 100))
 		if err != nil {
 			got = refused
 		}

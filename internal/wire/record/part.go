@@ -20,17 +20,20 @@ const (
 	partCondition
 	partDelete
 	partKafka
+	partAt
+	partDelay
+	partPriority
 )
 
 var partSchema = schema{
 	protowire.BytesType, protowire.VarintType, protowire.BytesType, protowire.VarintType, protowire.BytesType, protowire.VarintType,
-	protowire.BytesType, protowire.BytesType, protowire.VarintType, protowire.BytesType,
+	protowire.BytesType, protowire.BytesType, protowire.VarintType, protowire.BytesType, protowire.VarintType, protowire.VarintType,
+	protowire.VarintType,
 }
 
 // MaxPartHead is the most bytes that AppendPartHead appends, not counting the topic's name and a done token.
-// A Kafka batch has neither a request id nor a condition, which leaves room for its own fields. A part with a condition
-// has no expected offset, which leaves room for the id of a partition.
-const MaxPartHead = 84
+// A Kafka batch has neither a request id nor a condition, which leaves room for its own fields.
+const MaxPartHead = 104
 
 // MaxDone is the most bytes that a done token adds to the head of a part, and the most that AppendDone appends.
 const MaxDone = MaxToken + 16
@@ -68,6 +71,14 @@ func AppendPartHead(b []byte, p *Part, size int) []byte {
 	}
 	if p.Kafka != nil {
 		h = p.Kafka.append(protowire.AppendTag(h, partKafka, protowire.BytesType))
+	}
+	switch w := p.When; {
+	case w.At != 0:
+		h = appendNumber(h, partAt, uint64(w.At))
+	case w.Delay != 0:
+		h = appendNumber(h, partDelay, uint64(w.Delay.Milliseconds()))
+	case w.Priority != 0:
+		h = appendNumber(h, partPriority, uint64(w.Priority))
 	}
 	h = protowire.AppendTag(h, partRecords, protowire.BytesType)
 	h = protowire.AppendVarint(h, uint64(size))
@@ -112,6 +123,12 @@ func (r *AppendRequest) addPart(value []byte) error {
 			p.Delete = n != 0
 		case partKafka:
 			err = p.mergeKafka(data)
+		case partAt:
+			p.When = When{At: int64(n)}
+		case partDelay:
+			p.When, err = whenAfter(n)
+		case partPriority:
+			p.When, err = whenAtPriority(n)
 		}
 		return err
 	})
@@ -164,6 +181,10 @@ func (p *Part) checkComplete() error {
 		return &InvalidError{"condition", "not_erased needs an offset"}
 	case p.If != nil && p.If.IsWhole != (p.If.PartitionID != 0):
 		return &InvalidError{"condition", "set both partition_offset and partition_id, or neither"}
+	case p.Delete && p.When != When{}:
+		return &InvalidError{"delete", "a deletion takes effect at once, so it has no due time or priority"}
+	case p.Kafka != nil && p.When != When{}:
+		return &InvalidError{"kafka", "a Kafka batch has no due time or priority"}
 	case p.Delete && p.Count > 1:
 		return &InvalidError{"records", "a deletion has no records; put them into another part"}
 	}

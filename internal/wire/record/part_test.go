@@ -61,7 +61,10 @@ func FuzzParts(f *testing.F) {
 func TestTheLongestPartHeadFitsMaxPartHead(t *testing.T) {
 	p := record.Part{
 		Topic: strings.Repeat("t", record.MaxTopicName), Count: math.MaxUint32,
-		Key: record.Key{1}, Expected: math.MaxUint64, Conditional: true, Joined: true,
+		Key: record.Key{1}, Expected: math.MaxUint64, Conditional: true, Joined: true, Delete: true, When: record.When{At: -1},
+		If: &record.KeyCondition{
+			Expect: record.ExpectOffset, Offset: math.MaxUint64, TopicID: math.MaxUint64, NotErased: true, IsWhole: true, PartitionID: math.MaxUint64,
+		},
 	}
 	require.LessOrEqual(t, len(record.AppendPartHead(nil, &p, math.MaxInt32/2)), record.MaxPartHead+len(p.Topic))
 }

@@ -28,6 +28,7 @@ type Part struct {
 	If          *KeyCondition // nil: the part has none
 	Expected    Offset        // the offset that the first record must get, if Conditional
 	Due         Millis        // when queues deliver the records; 0: at once. Schedule sets it
+	When        When          // what the writer has asked for. The leader turns it into Due, and clears it
 	Conditional bool
 	Delete      bool // the leader has yet to turn the only record into a tombstone for its key
 	Joined      bool // the part belongs to the group of the part before it

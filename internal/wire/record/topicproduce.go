@@ -77,11 +77,6 @@ func ParseProduceBatch(req []byte, limit int) ([]Part, error) {
 	return parseGroup(req, limit, Overhead, (*batchParser).part)
 }
 
-// ParseSchedule is ParseProduceBatch for the same fields of a log.v1.ScheduleRequest. It leaves space for Part.Schedule.
-func ParseSchedule(req []byte, limit int) ([]Part, error) {
-	return parseGroup(req, limit, Overhead+DueBytes, (*batchParser).part)
-}
-
 // ParseTopicRecords decodes a log.v1.TopicRecords, with the checks of ParseProduceBatch. It copies the records to the start
 // of buf, for which a capacity of len(req) is enough.
 func ParseTopicRecords(buf, req []byte, limit int) (Part, error) {

@@ -43,10 +43,10 @@ func checkJob(t *testing.T, id, priority string) {
 	}
 	req, err := proto.Marshal(&logv1.AddJobsRequest{Jobs: []*logv1.NewJob{line.Job("t")}})
 	require.NoError(t, err)
-	_, jobs, err := record.ParseAddJobs(req, record.MaxBytes)
+	parts, ids, err := record.ParseAddJobs(req, record.MaxBytes)
 	require.NoError(t, err)
-	require.Equal(t, line.ID, jobs[0].RequestID)
-	require.Equal(t, line.Due.Priority, jobs[0].Priority)
+	require.Equal(t, line.ID, strings.Join(ids, ""))
+	require.Equal(t, line.Due.Priority, parts[0].When.Priority)
 }
 
 func TestRandomJobs(t *testing.T) {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"time"
 
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
@@ -20,11 +19,11 @@ import (
 
 // AddJobs handles Jobs.Add.
 func (s *Service) AddJobs(ctx context.Context, req *call.Frame) (*call.Frame, error) {
-	parts, jobs, err := record.ParseAddJobs(req.In, s.MaxRecordBytes)
+	parts, ids, err := record.ParseAddJobs(req.In, s.MaxRecordBytes)
 	if err != nil {
 		return nil, recorderr.Refusal("", err)
 	}
-	r, err := s.commitJobs(ctx, parts, jobs, s.Clock.Await().Now, len(req.In))
+	r, err := s.commitJobs(ctx, parts, ids, len(req.In))
 	if err != nil {
 		return nil, err
 	}
@@ -48,13 +47,16 @@ func (s *Service) jobResult(by call.Caller, topic string, p replica.PartResult) 
 	}
 }
 
-// commitJobs appends the parts of a request with size bytes, each with its options. If the jobs have request ids, their
-// refusals are in the result. Otherwise they are one group, whose refusal is the error.
-func (s *Service) commitJobs(ctx context.Context, parts []record.Part, jobs []record.JobOptions, now time.Time, size int) (r replica.Result, err error) {
-	if err := setRequestIDs(ctx, parts, jobs); err != nil {
+// commitJobs appends the parts of a request with size bytes. If the jobs have request ids, their refusals
+// are in the result. Otherwise they are one group, whose refusal is the error.
+func (s *Service) commitJobs(ctx context.Context, parts []record.Part, ids []string, size int) (r replica.Result, err error) {
+	if err := record.CheckDueTimes(parts, s.Clock.Await().Now); err != nil {
+		return r, recorderr.ToAPI(err)
+	}
+	if err := setRequestIDs(ctx, parts, ids); err != nil {
 		return r, err
 	}
-	w, err := s.prepareJobs(ctx, parts, jobs, now)
+	w, err := s.prepareJobs(ctx, call.CallerOf(ctx), parts)
 	if err != nil {
 		return r, err
 	}
@@ -68,24 +70,23 @@ func (s *Service) commitJobs(ctx context.Context, parts []record.Part, jobs []re
 	if r.Position > 0 { // also after a conflict, so that the client can read its cause
 		s.Progress.SetTrailer(ctx, r.Position)
 	}
-	if err != nil || record.HasJobIDs(jobs) {
+	if err != nil || ids != nil {
 		return r, err
 	}
 	return r, r.Parts[0].Err
 }
 
 // setRequestIDs gives each group of jobs its request id, if it has one.
-func setRequestIDs(ctx context.Context, parts []record.Part, jobs []record.JobOptions) error {
+func setRequestIDs(ctx context.Context, parts []record.Part, ids []string) error {
 	callID, err := requestID(ctx)
-	if err != nil || !record.HasJobIDs(jobs) {
+	if err != nil || ids == nil {
 		parts[0].Key = callID
 		return err
 	}
 	if len(metadata.ValueFromIncomingContext(ctx, record.MetadataRequestID)) > 0 {
 		return joberr.ErrTwoKindsOfID
 	}
-	for i, job := range jobs {
-		id := job.RequestID
+	for i, id := range ids {
 		if id == "" && callID != (record.Key{}) {
 			// The call's id is a proxy's. Every leader must derive the job's in this way, or a failover would repeat the job.
 			id = fmt.Sprintf("%x/%d", callID, i)

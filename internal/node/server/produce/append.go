@@ -45,7 +45,7 @@ func (s *Service) serveAppend(stream grpc.ServerStream, isKafka bool) error {
 	}
 	return newPipeline(appendWindow, appendBytes, pace(by, maxAppendDelay), stages{
 		prepare: func(ctx context.Context, in []byte) (write, error) {
-			w, err := s.parseAppend(by, in, isKafka)
+			w, err := s.parseAppend(ctx, by, in, isKafka)
 			w.batch.Principal = by.Principal
 			w.batch.PrincipalHash = principalHash
 			w.batch.ReadsLocations = readsLocations
@@ -82,7 +82,7 @@ func sentAtOf(ctx context.Context) *record.Position {
 
 // parseAppend converts an AppendRequest to a write. It checks the records although the proxy has already done so,
 // since a record cannot be taken out of the log again.
-func (s *Service) parseAppend(by call.Caller, in []byte, isKafka bool) (w write, err error) {
+func (s *Service) parseAppend(ctx context.Context, by call.Caller, in []byte, isKafka bool) (w write, err error) {
 	r, err := record.ParseAppend(in)
 	if err != nil {
 		return w, recorderr.Refusal("", err)
@@ -91,7 +91,7 @@ func (s *Service) parseAppend(by call.Caller, in []byte, isKafka bool) (w write,
 		return w, err
 	}
 	if len(r.Parts) > 0 {
-		w = s.prepareParts(by, r.Parts)
+		w, err = s.prepareJobs(ctx, by, r.Parts)
 	} else {
 		w, err = s.legacyAppend(by, &r)
 	}

@@ -16,49 +16,45 @@ import (
 
 // Schedule handles Jobs.Schedule.
 func (s *Service) Schedule(ctx context.Context, req *call.Frame) (*call.Frame, error) {
-	now := s.Clock.Await().Now
-	delay, delayErr := record.ParseDelay(req.In, now)
 	parts, err := record.ParseSchedule(req.In, s.MaxRecordBytes)
-	if err := cmp.Or(err, delayErr); err != nil {
+	if err != nil {
 		return nil, recorderr.Refusal("", err)
 	}
-	jobs := slices.Repeat([]record.JobOptions{{When: record.When{Delay: delay}}}, len(parts))
-	r, err := s.commitJobs(ctx, parts, jobs, now, len(req.In))
+	r, err := s.commitJobs(ctx, parts, nil, len(req.In))
 	if err != nil {
 		return nil, err
 	}
 	return batchResponse(r), nil
 }
 
-// prepareJobs is prepareParts for parts with due times and priorities.
-func (s *Service) prepareJobs(ctx context.Context, parts []record.Part, jobs []record.JobOptions, now time.Time) (w write, err error) {
+// prepareJobs is prepareParts for parts that may have due times and priorities. A due time that is too far ahead refuses only
+// its group. The error is about this node, and not about the parts.
+func (s *Service) prepareJobs(ctx context.Context, by call.Caller, parts []record.Part) (w write, err error) {
+	if !slices.ContainsFunc(parts, func(p record.Part) bool { return p.When != record.When{} }) {
+		return s.prepareParts(by, parts), nil
+	}
+	now := s.Clock.Await().Now
 	delays := make([]time.Duration, len(parts))
-	for i, job := range jobs {
-		delays[i] = job.Delay
-		if job.At != 0 {
-			delays[i], err = record.DelayUntil(job.At, now)
-			if err != nil {
-				return w, recorderr.ToAPI(err)
-			}
-		}
+	tooFar := make([]error, len(parts))
+	for i := range parts {
+		p := &parts[i]
+		delays[i], tooFar[i] = p.When.DelayFrom(now)
 		// A record that is due already becomes an ordinary job. It needs no row, and its time must not pass for a priority.
-		parts[i].Due = job.Priority.Stored()
+		p.Due = p.When.Priority.Stored()
 		if delays[i] > 0 {
-			parts[i].Due = record.DueAt(now.Add(delays[i]))
+			p.Due = record.DueAt(now.Add(delays[i]))
+		}
+		p.When = record.When{}
+	}
+	if slices.Max(delays) > 0 && !s.Replica.View().IsLeader { // its retention periods may be stale
+		if err := s.Progress.ConfirmLeader(ctx); err != nil {
+			return w, err
 		}
 	}
-	w = s.prepareParts(call.CallerOf(ctx), parts)
+	w = s.prepareParts(by, parts)
 	for at, group := range record.Groups(parts) {
-		for i := at; i < at+len(group); i++ {
-			if parts[i].Refused || delays[i] == 0 {
-				continue
-			}
-			if !s.Replica.View().IsLeader { // its retention periods may be stale
-				if err := s.Progress.ConfirmLeader(ctx); err != nil {
-					return w, err
-				}
-			}
-			if err := s.checkRetained(&parts[i], delays[i]); err != nil {
+		for i := at; i < at+len(group) && !parts[i].Refused; i++ {
+			if err := cmp.Or(recorderr.ToAPI(tooFar[i]), s.checkRetained(&parts[i], delays[i])); err != nil {
 				w.batch.Refuse(at, len(group), err)
 			}
 		}

@@ -31,6 +31,7 @@ type batch struct {
 	count         uint32
 	sincePosition record.Position // a position that the log had reached before the first attempt
 	bytes         int             // the size of the records
+	dueBytes      int             // what the leader adds to them for due times
 	built         bool            // head and records are set
 	sent          bool            // on the open stream
 	inDoubt       bool            // an attempt ended without an outcome, so it may be appended
@@ -86,7 +87,9 @@ func (b *batch) assign(o *op, shared bool) bool {
 		p.Records = nil
 		b.parts = append(b.parts, part{Part: p, size: size})
 	}
-	b.parts[o.location.part].Key = o.requestID
+	if !o.hasOwnOutcomes { // or each part has its own
+		b.parts[o.location.part].Key = o.requestID
+	}
 	return true
 }
 

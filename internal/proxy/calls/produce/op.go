@@ -9,8 +9,8 @@ import (
 
 	"github.com/logd-io/logd/internal/base/limits/membudget"
 	"github.com/logd-io/logd/internal/proxy/calls/relay"
+	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/internal/wire/record"
-	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 
 // opCost is the memory, in bytes, that a held record takes in addition to its own size.
@@ -53,18 +53,18 @@ type op struct {
 	input       *record.Mark  // the done token of the input that appending rec finishes; nil: none
 	group       []record.Part // the parts of a ProduceBatch; replaces rec and the four fields above
 	location    partLocation
+	// hasOwnOutcomes says that each part of group is an atomic group by itself, so the refusal of one does not fail the op.
+	hasOwnOutcomes bool
 
 	kafka      *KafkaCall            // takes the outcome in place of a handler; nil unless group is a Kafka batch
 	kafkaIndex int                   // of that outcome
 	memory     membudget.Reservation // covers buf, which has a Kafka batch's records until its outcome
 	appendTime int64                 // as in KafkaOutcome
 
-	offset   record.Offset
-	offsets  []record.Offset // the offsets of the parts of group
-	topicIDs []uint64        // the ids of their topics
-	// For the bare name of a topic with several partitions, each record of rec has a location, and a part of group has placements.
+	offset record.Offset
+	parts  []*nodev1.PartResult // the outcomes of the parts of group
+	// For the bare name of a topic with several partitions, each record of rec has a location.
 	locations   []record.Location
-	placements  []*logv1.Placement
 	position    record.Position // a node that has reached it reflects the outcome; 0: the leader has not decided
 	duplicate   bool            // its batch, or any part of that, was in the log already
 	isKnownByID bool            // an earlier call with its request id has appended it
@@ -158,6 +158,16 @@ func (o *op) bytes() (n int) {
 	}
 	for i := range o.group {
 		n += len(o.group[i].Records)
+	}
+	return n
+}
+
+// dueBytes returns the most that the leader adds to o's records for their due times.
+func (o *op) dueBytes() (n int) {
+	for i := range o.group {
+		if p := &o.group[i]; p.When != (record.When{}) {
+			n += int(p.Count) * record.DueBytes
+		}
 	}
 	return n
 }

@@ -8,7 +8,6 @@ import (
 
 	"github.com/logd-io/logd/internal/proxy/calls/relay"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
-	"github.com/logd-io/logd/internal/wire/placement"
 	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/pkg/apierr"
 )
@@ -79,7 +78,7 @@ func (a *appender) settleParts(b *batch, r *nodev1.AppendResponse, errs []error,
 		}
 		i := o.location.part
 		o.position = record.Position(r.GetPosition())
-		if errs == nil || errs[i] == nil {
+		if errs == nil || errs[i] == nil || o.hasOwnOutcomes {
 			offset := o.noteResults(r.GetParts()[i:])
 			res.add(o, offset, r.GetDuplicate(), nil)
 			continue
@@ -130,11 +129,7 @@ func (o *op) noteResults(parts []*nodev1.PartResult) record.Offset {
 	first := parts[0]
 	o.isKnownByID = first.GetDuplicate()
 	o.appendTime = first.GetAppendTime()
-	for i, p := range parts[:len(o.group)] {
-		o.offsets = append(o.offsets, record.Offset(p.GetOffset()))
-		o.topicIDs = append(o.topicIDs, p.GetTopicId())
-		o.placements = placement.Append(o.placements, i, locationsOf(p, 0, len(p.GetOffsets())))
-	}
+	o.parts = parts[:len(o.group)] // the next response gets new ones
 	before := int(o.location.recordsBefore)
 	if len(first.GetOffsets()) == 0 {
 		return record.Offset(first.GetOffset()) + record.Offset(before)

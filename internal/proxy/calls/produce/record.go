@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/grpc/mem"
 
+	"github.com/logd-io/logd/internal/wire/placement"
 	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/internal/wire/recorderr"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -79,17 +80,23 @@ type response struct {
 // responseOf returns the response for o, which is appended.
 func responseOf(o *op) any {
 	if o.group != nil {
-		resp := &logv1.ProduceBatchResponse{Offsets: make([]uint64, len(o.offsets)), Duplicate: o.isKnownByID, Placements: o.placements}
-		for i, offset := range o.offsets {
-			resp.Offsets[i] = uint64(offset)
-		}
-		return resp
+		return batchResponseOf(o)
 	}
 	r := new(response)
 	r.encoded = record.AppendProduceResponse(r.bytes[:0], o.offset)
 	r.encoded = record.AppendProducedPartition(r.encoded, o.locations)
 	r.encoded = record.AppendDuplicate(r.encoded, o.isKnownByID)
 	return r
+}
+
+// batchResponseOf returns the response for o, which is an appended group.
+func batchResponseOf(o *op) *logv1.ProduceBatchResponse {
+	resp := &logv1.ProduceBatchResponse{Offsets: make([]uint64, len(o.parts)), Duplicate: o.isKnownByID}
+	for i, p := range o.parts {
+		resp.Offsets[i] = p.GetOffset()
+		resp.Placements = placement.Append(resp.Placements, i, locationsOf(p, 0, len(p.GetOffsets())))
+	}
+	return resp
 }
 
 // Encode implements relay.Encoder.

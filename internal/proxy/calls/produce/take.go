@@ -147,6 +147,7 @@ func (a *appender) addToBatch(b *batch, c *client, maxBytes, full int) bool {
 	o := c.waiting.head
 	n := o.bytes()
 	count := o.count()
+	dueBytes := o.dueBytes()
 	cost := n
 	if o.alone {
 		cost = max(n, full)
@@ -159,7 +160,7 @@ func (a *appender) addToBatch(b *batch, c *client, maxBytes, full int) bool {
 		return false
 	case b.bytes+n > maxBytes:
 		return false
-	case b.bytes+n+int(b.count+count)*a.recordGrowth > record.MaxProduceBatch:
+	case b.bytes+n+b.dueBytes+dueBytes+int(b.count+count)*a.recordGrowth > record.MaxProduceBatch:
 		// Any topic may be append-only. With timestamps and headers, the batch would exceed the leader's limit.
 		return false
 	}
@@ -176,6 +177,7 @@ func (a *appender) addToBatch(b *batch, c *client, maxBytes, full int) bool {
 	o.state = opInFlight
 	b.ops = append(b.ops, o)
 	b.bytes += n
+	b.dueBytes += dueBytes
 	b.count += count
 	return true
 }

@@ -132,4 +132,6 @@ func TestNodesThatAreTooOldAreNotUsedUntilTheirUpgrade(t *testing.T) {
 	replaying := await(4, false, 1)
 	require.NotNil(t, replaying.Leader)
 	require.NoError(t, replaying.Refusal())
+	require.EqualValues(t, protocol.Oldest, replaying.Format)
+	require.EqualValues(t, protocol.Current, await(4, true, protocol.Current).Format)
 }

@@ -82,6 +82,7 @@ func (l *loop) detectRewind(m *member, v *nodev1.ClusterView) {
 			"node", m.id, "term", v.Term, "before", m.term)
 		l.c.cfg.Events.Addf("rewound", events.Error, m.id, "is back in term %d from %d: it runs on an older copy of its disk", v.Term, m.term)
 		l.isSupported = false
+		l.format = 0
 		l.lead = leadership{}
 		l.peers = peers{}
 		l.hinted = discovery.Node{}
@@ -123,6 +124,7 @@ func (l *loop) learn(v *nodev1.ClusterView) {
 	l.isPinFinal = l.isPinFinal || confirmsCluster(v)
 	canTellProtocol := v.Ready || v.Format >= protocol.Oldest
 	l.isSupported = l.isSupported || canTellProtocol && protocol.CheckView(v) == nil
+	l.format = max(l.format, v.Format)
 	l.denial = v.Denial
 	l.observeLeader(v.NodeId, v.Term, v.LeaderId)
 	fromLeader := v.NodeId == v.LeaderId

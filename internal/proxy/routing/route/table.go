@@ -37,6 +37,8 @@ type Spec struct {
 	OtherID string
 	// TooOld is set if every node that has told its protocol is too old. The table then has no leader and no followers.
 	TooOld error
+	// Format is the highest format of the cluster that a node has reported, or 0.
+	Format uint32
 	// Term is the highest Raft term heard of.
 	Term uint64
 	// Leader leads at Term. If it is nil, no leader is known or reachable, and produces are held.

@@ -12,14 +12,25 @@ import (
 	"github.com/logd-io/logd/internal/proxy/calls/leader"
 	"github.com/logd-io/logd/internal/proxy/calls/relay"
 	"github.com/logd-io/logd/internal/proxy/calls/session"
+	"github.com/logd-io/logd/internal/wire/joberr"
 	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/internal/wire/recorderr"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
-// Schedule handles log.v1.Jobs/Schedule.
-func (svc *Service) Schedule(ctx context.Context, req *relay.ReceivedMessage, servedBy *string) (*logv1.ProduceBatchResponse, error) {
+// This file goes when no cluster upgrades from v0.5.0 any more. A leader of that release ignores the due time of a part, and
+// would run the job at once. So in format 5, jobs travel as the client's own unary call.
+
+// jobPartsFormat is the first format in which every leader takes jobs on an append stream.
+const jobPartsFormat = 6
+
+// mayHaveOldLeader reports whether the cluster is not known to have jobPartsFormat. A format never falls, so a batch with jobs is
+// not resent to such a leader either.
+func (svc *Service) mayHaveOldLeader() bool { return svc.relay.Tables.Load().Format < jobPartsFormat }
+
+// scheduleByCall is Schedule without the appender.
+func (svc *Service) scheduleByCall(ctx context.Context, req *relay.ReceivedMessage, servedBy *string) (*logv1.ProduceBatchResponse, error) {
 	c := jobCall{svc: svc, method: logv1.Jobs_Schedule_FullMethodName, message: req.Take()}
 	defer c.message.Free()
 	if err := c.admit(ctx, record.ParseSchedule); err != nil {
@@ -33,8 +44,42 @@ func (svc *Service) Schedule(ctx context.Context, req *relay.ReceivedMessage, se
 	return &resp, err
 }
 
-// jobCall is a write of the service Jobs. It uses no appender: the parts of an append stream have no due time.
-// A request id takes the place of the sequence numbers.
+// addJobsByCall is AddJobs without the appender. Where only some jobs have request ids, the leader derives the others' from the call's.
+func (svc *Service) addJobsByCall(ctx context.Context, req *relay.ReceivedMessage, servedBy *string) (*logv1.AddJobsResponse, error) {
+	c := jobCall{svc: svc, method: logv1.Jobs_Add_FullMethodName, message: req.Take()}
+	defer c.message.Free()
+	var ids []string
+	var count int
+	err := c.admit(ctx, func(req []byte, limit int) (parts []record.Part, err error) {
+		parts, ids, err = record.ParseAddJobs(req, limit)
+		count = len(parts)
+		return parts, err
+	})
+	if err != nil {
+		return nil, relay.WithPushback(ctx, err)
+	}
+	if c.hasClientID && ids != nil {
+		return nil, joberr.ErrTwoKindsOfID
+	}
+	var attempts joberr.Attempts
+	err = c.run(ctx, servedBy, func(send func(resp any) error) error {
+		var resp logv1.AddJobsResponse
+		err := send(&resp)
+		return attempts.Note(count, &resp, err, isNotSent)
+	})
+	// Once some jobs may be appended, a refusal of the whole call would be untrue.
+	if attempts.Results == nil {
+		return nil, err
+	}
+	for i, r := range attempts.Results {
+		if !c.hasClientID && (ids == nil || ids[i] == "") {
+			r.Duplicate = false // only this call has used the id
+		}
+	}
+	return &logv1.AddJobsResponse{Results: attempts.Results}, nil
+}
+
+// jobCall is a write of the service Jobs. A request id takes the place of the appender's sequence numbers.
 type jobCall struct {
 	svc     *Service
 	method  string
