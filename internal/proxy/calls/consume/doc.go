@@ -5,7 +5,7 @@
 // continue at another node if that one fails.
 //
 // Invariant: the offsets that a stream delivers are consecutive, whichever nodes the records
-// come from, and no read shows a client an older log than its session has seen. ../DESIGN.md numbers
+// come from, and no read shows a client an older log than its session has seen. pkg/proxy/DESIGN.md numbers
 // all invariants, and DESIGN.md explains the design.
 //
 // The package forward makes one Service and registers it with the clients' gRPC server.

@@ -7,7 +7,7 @@
 // are held. Records for many topics share a batch, as its parts.
 //
 // Invariant: a record that was acknowledged to a client is in the log once, at the acknowledged offset. A record of
-// unknown outcome is never sent again under another sequence number. ../DESIGN.md numbers all invariants, and DESIGN.md
+// unknown outcome is never sent again under another sequence number. pkg/proxy/DESIGN.md numbers all invariants, and DESIGN.md
 // explains the design.
 //
 // Package forward creates one Service and registers it with the gRPC server for clients.

@@ -2,7 +2,7 @@
 // and the Connect and gRPC-Web protocols.
 //
 // Every request becomes calls of the proxy's gRPC services, so the package decides nothing about
-// records, permissions or rates. ../DESIGN.md has the invariants, and docs/http.md the routes.
+// records, permissions or rates. pkg/proxy/DESIGN.md has the invariants, and docs/http.md the routes.
 package httpdoor
 
 import (

@@ -5,7 +5,7 @@
 // node look slow. If all followers are slow, or the proxy itself is, none stands out and none is avoided.
 //
 // The judge decides, without a clock or I/O. The Monitor sends the probes, and feeds the judge.
-// ../../DESIGN.md gives the reasons for the rules.
+// pkg/proxy/DESIGN.md gives the reasons for the rules.
 package slow
 
 import (
