@@ -9,7 +9,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"
@@ -34,17 +33,11 @@ func TestNodesAndProxiesReadHolesAlike(t *testing.T) {
 	ok(direct.RewindCursor(ctx, &logv1.RewindCursorRequest{Topic: "k", Cursor: "old", Offset: 1}))
 	ok(topic.Key("a").Delete(ctx, ""))
 
-	released := nodev1.NewNodeClient(dialNode(t, c, c.Nodes()[0], tlsconf.RoleAdmin))
-	require.ErrorContains(t, refusal(released.FetchTopic(ctx, &nodev1.FetchRequest{Topic: "k", Offset: 4})), "too old")
 	ok(direct.Erase(ctx, &logv1.EraseRequest{Topic: "k"}))
 	require.Eventually(t, func() bool {
 		_, err := direct.Consume(ctx, &logv1.TopicConsumeRequest{Topic: "k", Offset: 4})
 		return apierr.ReasonOf(err) == apierr.ReasonCompacted
 	}, timeout, 20*time.Millisecond)
-	require.IsType(t, apierr.Invalid{}, refusal(released.FetchTopic(ctx, &nodev1.FetchRequest{Topic: "k"})))
-	fetched, err := released.FetchTopic(ctx, &nodev1.FetchRequest{Topic: "k", Offset: 2})
-	require.NoError(t, err)
-	require.Len(t, fetched.Batches, 1)
 
 	for name, topics := range map[string]logv1.TopicsClient{"node": direct, "proxy": logv1.NewTopicsClient(proxy.Conn())} {
 		// stream returns the offset, hole_end, clean_offset and skipped of n responses. It commits each.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
 
 	"github.com/logd-io/logd/internal/proxy/calls/relay"
 	"github.com/logd-io/logd/internal/proxy/protocols/forward"
@@ -53,13 +54,14 @@ func (s cutStream) RecvMsg(m any) error {
 // addProducers appends a record for each of n new producers.
 func addProducers(ctx context.Context, t *testing.T, conn grpc.ClientConnInterface, n int) {
 	t.Helper()
-	stream, err := nodev1.NewNodeClient(conn).Append(relay.ForPrincipal(ctx, "client"))
+	stream, err := nodev1.NewNodeClient(conn).Append(metadata.AppendToOutgoingContext(relay.ForPrincipal(ctx, "client"), record.MetadataLocations, "true"))
 	require.NoError(t, err)
+	parts := []*nodev1.Part{{Topic: record.DefaultTopic, Count: 1, Records: record.AppendToBatch(nil, nil)}}
 	var sender sync.WaitGroup
 	defer sender.Wait()
 	sender.Go(func() {
 		for range n { // Recv reports errors
-			_ = stream.Send(&nodev1.AppendRequest{ProducerId: []byte(rand.Text()[:16]), Count: 1, Records: record.AppendToBatch(nil, nil)})
+			_ = stream.Send(&nodev1.AppendRequest{ProducerId: []byte(rand.Text()[:16]), Count: 1, Parts: parts})
 		}
 		_ = stream.CloseSend()
 	})

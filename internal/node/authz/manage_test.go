@@ -10,7 +10,7 @@ import (
 )
 
 var managedMethods = []string{
-	"/log.v1.Topics/DeleteTopic", "/log.v1.Topics/SetTopic", "/log.v1.Topics/TrimTopic", "/node.v1.Mirror/StartTopic", "/node.v1.Node/PlanBackup", "/node.v1.Node/FetchBackup",
+	"/log.v1.Topics/DeleteTopic", "/log.v1.Topics/SetTopic", "/log.v1.Topics/TrimTopic", "/node.v1.Mirror/StartTopic", "/node.v1.Node/FetchBackup",
 	"/node.v1.Node/PlanBackupPages", "/node.v1.Node/FetchBackupPages", "/log.v1.Topics/Erase", "/log.v1.Topics/GetErasure",
 }
 

@@ -80,11 +80,11 @@ func TestAPolicyAllowsAndDeniesCalls(t *testing.T) {
 	_, err = p.as("alice").Consume(ctxOf(t), &logv1.ConsumeRequest{})
 	requireDenied(t, err, "alice may not consume")
 
-	_, err = p.proxyFor("p1", "bob").Fetch(ctxOf(t), &nodev1.FetchRequest{})
+	_, err = p.proxyFor("p1", "bob").FetchTopic(ctxOf(t), &nodev1.FetchRequest{Topic: "default", WithHoles: true})
 	require.NoError(t, err)
-	_, err = p.proxyFor("p1", "alice").Fetch(ctxOf(t), &nodev1.FetchRequest{})
+	_, err = p.proxyFor("p1", "alice").FetchTopic(ctxOf(t), &nodev1.FetchRequest{Topic: "default", WithHoles: true})
 	requireDenied(t, err, "alice, calling through p1, may not consume")
-	_, err = p.proxyFor("p2", "bob").Fetch(ctxOf(t), &nodev1.FetchRequest{})
+	_, err = p.proxyFor("p2", "bob").FetchTopic(ctxOf(t), &nodev1.FetchRequest{Topic: "default", WithHoles: true})
 	requireDenied(t, err, "p2 may not impersonate")
 	stream, err := p.proxyFor("p1", "bob").Append(ctxOf(t))
 	require.NoError(t, err)
@@ -113,7 +113,7 @@ func TestStreamsEndWhenTheirCallerLosesItsRight(t *testing.T) {
 		s, err := p.proxyFor("p1", name).Append(ctxOf(t))
 		require.NoError(t, err)
 		return stream{func() error {
-			_ = s.Send(&nodev1.AppendRequest{Count: 1, Records: []byte{0}})
+			_ = s.Send(batch(0, "a"))
 			_, err := s.Recv()
 			return err
 		}}
@@ -128,7 +128,7 @@ func TestStreamsEndWhenTheirCallerLosesItsRight(t *testing.T) {
 		}}
 	}
 	fetchOn := func(name string) stream {
-		s, err := p.proxyFor("p1", name).FetchStream(ctxOf(t), &nodev1.FetchRequest{HeartbeatMs: 10})
+		s, err := p.proxyFor("p1", name).FetchTopicStream(ctxOf(t), &nodev1.FetchRequest{Topic: "default", HeartbeatMs: 10, WithHoles: true})
 		require.NoError(t, err)
 		return stream{func() error { _, err := s.Recv(); return err }}
 	}
@@ -169,7 +169,7 @@ func TestAWaitingReadIsAuthorizedAgain(t *testing.T) {
 	p.becomeFollower()         // a follower waits; a leader would respond that there is no such position
 	got := make(chan error, 1) // buffered, so that the goroutine never blocks
 	go func() {
-		_, err := p.proxyFor("p1", "bob").Fetch(ctxOf(t), &nodev1.FetchRequest{MinPosition: 1, Positions: true, WaitMs: 20_000})
+		_, err := p.proxyFor("p1", "bob").FetchTopic(ctxOf(t), &nodev1.FetchRequest{Topic: "default", MinPosition: 1, WaitMs: 20_000, WithHoles: true})
 		got <- err
 	}()
 	require.Eventually(t, func() bool { return p.waiting() == 1 }, 20*time.Second, 5*time.Millisecond)
@@ -181,7 +181,7 @@ func TestAWaitingReadIsAuthorizedAgain(t *testing.T) {
 // Streams also end when their proxy loses the permission to impersonate.
 func TestStreamsEndWhenTheirProxyMayNotImpersonate(t *testing.T) {
 	p := startWithPolicy(t, aliceAndBob)
-	s, err := p.proxyFor("p1", "alice").FetchStream(ctxOf(t), &nodev1.FetchRequest{HeartbeatMs: 10})
+	s, err := p.proxyFor("p1", "alice").FetchTopicStream(ctxOf(t), &nodev1.FetchRequest{Topic: "default", HeartbeatMs: 10, WithHoles: true})
 	require.NoError(t, err)
 	_, err = s.Recv()
 	require.NoError(t, err)
@@ -199,12 +199,12 @@ func TestSubmittedBatchesAreAcknowledgedBeforeADenial(t *testing.T) {
 	s, err := p.proxyFor("p1", "bob").Append(ctxOf(t))
 	require.NoError(t, err)
 	for i := range 3 {
-		require.NoError(t, s.Send(&nodev1.AppendRequest{FirstSequence: uint64(i), Count: 1, Records: []byte{0}}))
+		require.NoError(t, s.Send(batch(uint64(i), "a")))
 	}
 	taken := []*pendingBatch{<-p.arrived, <-p.arrived, <-p.arrived}
 	p.reload("p, alice, *, produce\np, p1, *, impersonate\n")
 	require.Eventually(t, func() bool { return len(p.log.With("denied", "bob")) == 1 }, 20*time.Second, 5*time.Millisecond)
-	require.NoError(t, s.Send(&nodev1.AppendRequest{FirstSequence: 3, Count: 1, Records: []byte{0}}))
+	require.NoError(t, s.Send(batch(3, "a")))
 	for i, b := range taken {
 		p.settle(b, nil)
 		ack, err := s.Recv()
@@ -239,9 +239,9 @@ func TestAStuckReaderIsCutOff(t *testing.T) {
 
 func TestAuditNamesCertificateAndPrincipal(t *testing.T) {
 	p := startWithPolicy(t, "p, alice, *, produce\np, p1, *, impersonate\np, ops, *, admin\np, n2, *, join\n")
-	_, err := p.proxyFor("p1", "mallory").Fetch(ctxOf(t), &nodev1.FetchRequest{})
+	_, err := p.proxyFor("p1", "mallory").FetchTopic(ctxOf(t), &nodev1.FetchRequest{Topic: "default", WithHoles: true})
 	requireDenied(t, err)
-	require.Len(t, p.log.With("[WARN]", "audit: denied", "method=/node.v1.Node/Fetch", "/proxy/p1", "principal=mallory", "may not consume"), 1)
+	require.Len(t, p.log.With("[WARN]", "audit: denied", "method=/node.v1.Node/FetchTopic", "/proxy/p1", "principal=mallory", "may not consume"), 1)
 	_, err = p.as("alice").Consume(ctxOf(t), &logv1.ConsumeRequest{})
 	requireDenied(t, err)
 	require.Len(t, p.log.With("audit: denied", "/client/alice", "principal=alice"), 1)
@@ -251,7 +251,7 @@ func TestAuditNamesCertificateAndPrincipal(t *testing.T) {
 	require.Len(t, p.log.With("audit: denied", "/client/alice", "principal=root"), 1)
 
 	two := metadata.AppendToOutgoingContext(ctxOf(t), "logd-original-principal", "a", "logd-original-principal", "b")
-	_, err = nodev1.NewNodeClient(p.dial(tlsconf.RoleProxy, "p1")).Fetch(two, &nodev1.FetchRequest{})
+	_, err = nodev1.NewNodeClient(p.dial(tlsconf.RoleProxy, "p1")).FetchTopic(two, &nodev1.FetchRequest{Topic: "default", WithHoles: true})
 	requireDenied(t, err)
 	require.Len(t, p.log.With("audit: denied", "/proxy/p1", "exactly one name is needed"), 1)
 
@@ -324,7 +324,7 @@ func TestCallsRaceReloads(t *testing.T) {
 func TestNarrowingAProxyEndsOnlyTheStreamsOfOtherPrincipals(t *testing.T) {
 	p := startWithPolicy(t, aliceAndBob)
 	follow := func(principal string) nodev1.Node_FetchStreamClient {
-		s, err := p.proxyFor("p1", principal).FetchStream(ctxOf(t), &nodev1.FetchRequest{HeartbeatMs: 10})
+		s, err := p.proxyFor("p1", principal).FetchTopicStream(ctxOf(t), &nodev1.FetchRequest{Topic: "default", HeartbeatMs: 10, WithHoles: true})
 		require.NoError(t, err)
 		_, err = s.Recv()
 		require.NoError(t, err)

@@ -134,7 +134,7 @@ func (g *gate) admit(ctx context.Context, method string, req any) (nobody call.C
 func (g *gate) checkProxyCluster(ctx context.Context, by call.Caller, method string) error {
 	wantIDs := metadata.ValueFromIncomingContext(ctx, record.MetadataCluster)
 	if len(wantIDs) == 0 {
-		return nil // an older proxy, or one that knows of no cluster yet
+		return nil // the proxy knows of no cluster yet
 	}
 	clusterID := g.clusterID()
 	if clusterID == "" || slices.Contains(wantIDs, clusterID) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/logd-io/logd/internal/node/server"
@@ -19,14 +20,15 @@ import (
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
-// batch returns an AppendRequest with one record per value.
+// batch returns an AppendRequest with one record per value, for the topic "default".
 func batch(seq uint64, values ...string) *nodev1.AppendRequest {
 	var recs []byte
 	for _, v := range values {
 		recs = protowire.AppendBytes(recs, encoded(v))
 	}
 	return &nodev1.AppendRequest{
-		ProducerId: []byte("0123456789abcdef"), Epoch: 3, FirstSequence: seq, Count: uint32(len(values)), Records: recs,
+		ProducerId: []byte("0123456789abcdef"), Epoch: 3, FirstSequence: seq, Count: uint32(len(values)),
+		Parts: []*nodev1.Part{{Topic: record.DefaultTopic, Count: uint32(len(values)), Records: recs}},
 	}
 }
 
@@ -55,7 +57,7 @@ func TestAppendIsPipelinedAndAcknowledgedInOrder(t *testing.T) {
 		require.Equal(t, uint32(2), p.batch.Count)
 		require.Equal(t, uint32(3), p.batch.Epoch)
 		require.Equal(t, "0123456789abcdef", string(p.batch.Producer[:]))
-		require.Equal(t, batch(0, "a", "b").Records, p.batch.Parts[0].Records, "intact records are not touched")
+		require.Equal(t, batch(0, "a", "b").Parts[0].Records, p.batch.Parts[0].Records, "intact records are not touched")
 	}
 	r.settle(arrived[1], nil) // done before the first, acknowledged after it
 	r.settle(arrived[0], nil)
@@ -161,17 +163,14 @@ func TestAppendRefusesMalformedBatches(t *testing.T) {
 		change func(*nodev1.AppendRequest)
 		field  string
 	}{
-		"no records":                {func(b *nodev1.AppendRequest) { b.Count, b.Records = 0, nil }, "count"},
-		"count too high":            {func(b *nodev1.AppendRequest) { b.Count = 3 }, "records[2]"},
-		"maximum count":             {func(b *nodev1.AppendRequest) { b.Count = 1<<32 - 1 }, "records[2]"},
-		"count too low":             {func(b *nodev1.AppendRequest) { b.Count = 1 }, "records"},
-		"short producer id":         {func(b *nodev1.AppendRequest) { b.ProducerId = []byte("short") }, "producer_id"},
-		"zero producer id":          {func(b *nodev1.AppendRequest) { b.ProducerId = make([]byte, 16) }, "producer_id"},
-		"short request key":         {func(b *nodev1.AppendRequest) { b.RequestKey = []byte("short") }, "request_key"},
-		"a key for two records":     {func(b *nodev1.AppendRequest) { b.RequestKey = []byte("0123456789abcdef") }, "request_key"},
-		"sequence overflows":        {func(b *nodev1.AppendRequest) { b.FirstSequence = 1<<64 - 1 }, "first_sequence"},
-		"second record is garbage":  {func(b *nodev1.AppendRequest) { b.Records[len(b.Records)-2] = 0xff }, "records[1]"},
-		"length beyond the message": {func(b *nodev1.AppendRequest) { b.Records[0] = 0x7f }, "records[0]"},
+		"no records":         {func(b *nodev1.AppendRequest) { b.Count, b.Parts = 0, nil }, "count"},
+		"no parts":           {func(b *nodev1.AppendRequest) { b.Parts = nil }, "count"},
+		"count too high":     {func(b *nodev1.AppendRequest) { b.Count = 3 }, "count"},
+		"count too low":      {func(b *nodev1.AppendRequest) { b.Count = 1 }, "count"},
+		"short producer id":  {func(b *nodev1.AppendRequest) { b.ProducerId = []byte("short") }, "producer_id"},
+		"zero producer id":   {func(b *nodev1.AppendRequest) { b.ProducerId = make([]byte, 16) }, "producer_id"},
+		"short request key":  {func(b *nodev1.AppendRequest) { b.Parts[0].RequestKey = []byte("short") }, "parts[0].request_key"},
+		"sequence overflows": {func(b *nodev1.AppendRequest) { b.FirstSequence = 1<<64 - 1 }, "first_sequence"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			req := batch(0, "a", "b")
@@ -185,6 +184,24 @@ func TestAppendRefusesMalformedBatches(t *testing.T) {
 			require.Zero(t, r.count())
 		})
 	}
+}
+
+func TestAppendRefusesAPartWithMalformedRecords(t *testing.T) {
+	r := startTopics(t, onlyOrders)
+	stream := r.append()
+	seq := uint64(0)
+	for name, change := range map[string]func(*nodev1.Part){
+		"count too high":            func(p *nodev1.Part) { p.Count = 3 },
+		"count too low":             func(p *nodev1.Part) { p.Count = 1 },
+		"second record is garbage":  func(p *nodev1.Part) { p.Records[len(p.Records)-2] = 0xff },
+		"length beyond the message": func(p *nodev1.Part) { p.Records[0] = 0x7f },
+	} {
+		part := partOf("orders", "a", "b")
+		change(part)
+		require.Equal(t, []any{codes.InvalidArgument}, outcomes(t, sendParts(t, stream, seq, part).ok(t)), name)
+		seq += uint64(part.Count)
+	}
+	require.Zero(t, r.real.Stats().Next)
 }
 
 // A proxy is told how large a record may be before it sends one.
@@ -331,7 +348,7 @@ func TestWaitingBatchesKeepTheirRecords(t *testing.T) {
 	for i, letter := range "abcdefgh" {
 		b := batch(uint64(i), strings.Repeat(string(letter), 8<<10))
 		require.NoError(t, stream.Send(b))
-		waiting[<-r.arrived] = b.Records
+		waiting[<-r.arrived] = b.Parts[0].Records
 	}
 	for p, sent := range waiting {
 		require.Equal(t, sent, p.batch.Parts[0].Records)

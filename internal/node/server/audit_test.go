@@ -135,12 +135,12 @@ var auditedCalls = map[string]auditedCall{
 
 // harmlessMethods destroy nothing, or belong to the data path: they append records, tombstones included, or report a consumer's progress.
 var harmlessMethods = strings.Fields(`
-	Produce ProduceStream ProduceBatch ProduceBatchStream Append AppendKeys AppendKafka Schedule Add Delete Copy EnableTopics
+	Produce ProduceStream ProduceBatch ProduceBatchStream Append AppendKeys AppendKafka Schedule Add Delete Copy
 	Commit Receive Ack AckStream Retry Release Finish HoldCursor JoinGroup SyncGroup Heartbeat ConsumerHeartbeat LeaveGroup Transact
 	Consume ConsumeStream Get GetMany Read ReadRange ReadPages List Find Describe DescribePages GetOffsets GetServers GetErasure
 	ListTopics ListCursors ListQueues ListOffsets ListGroups ListKeys DescribeTopics DescribeGroups DescribeTransactions Offsets TopicOffsets
 	Fetch FetchStream FetchTopic FetchTopicStream FetchKey FetchKeys FetchKeyRange GatherKeys FetchPartitions FetchOffsets
-	PlanBackup PlanBackupPages FetchBackup FetchBackupPages FetchEntries FetchCheckpoint StreamCheckpoint CompareHash ReadIndex
+	PlanBackupPages FetchBackup FetchBackupPages FetchEntries StreamCheckpoint CompareHash ReadIndex
 	WatchCluster Stats Tunnel Join Promise InstallKey`)
 
 func TestEveryMethodIsAuditedOrHarmless(t *testing.T) {

@@ -27,7 +27,7 @@ import (
 
 // notForOnePartition are the methods with a field topic that are writes, cover all partitions, or read only "default".
 var notForOnePartition = strings.Fields(`Topics/Produce Topics/ProduceStream Topics/ProduceBatchStream Jobs/Schedule Jobs/Add Keys/Append Keys/Delete
-	Topics/CreateTopic Topics/SetTopic Topics/DeleteTopic Node/PlanBackup Node/PlanBackupPages Node/EnableTopics
+	Topics/CreateTopic Topics/SetTopic Topics/DeleteTopic Node/PlanBackupPages
 	Node/Fetch Node/FetchStream Node/Offsets Groups/List Groups/Reset Transactions/List`)
 
 // coversAllPartitions are the methods that take a bare name too, each with its variant of requestVariants.

@@ -5,13 +5,11 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
 
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
-	"github.com/logd-io/logd/pkg/apierr"
 )
 
 func (r *topicRig) setOrderPartitions(count uint32) {
@@ -33,7 +31,7 @@ func mixedOrders(t *testing.T) *nodev1.Part {
 
 func TestAResentBatchFindsItsRecordsAfterAGrowth(t *testing.T) {
 	r := startTopics(t, onlyOrders)
-	stream := call(r.proxy().Append(metadata.AppendToOutgoingContext(r.ctx, record.MetadataLocations, "true"))).ok(t)
+	stream := call(r.proxy().Append(r.ctx)).ok(t)
 	send := func(n uint64) *nodev1.AppendResponse {
 		return sendParts(t, stream, 41*n, mixedOrders(t), partOf("forbidden", "x"), mixedOrders(t)).ok(t)
 	}
@@ -58,15 +56,4 @@ func TestAResentBatchFindsItsRecordsAfterAGrowth(t *testing.T) {
 	}
 	require.Len(t, seen, 80)
 	require.EqualValues(t, 80, r.real.Stats().Next)
-}
-
-func TestAProxyThatReadsNoLocationsCannotWriteABareName(t *testing.T) {
-	r := startTopics(t, onlyOrders)
-	stream := call(r.proxy().Append(r.ctx)).ok(t)
-	r.fill("orders", "x")
-	sendParts(t, stream, 0, mixedOrders(t)).ok(t)
-	r.setOrderPartitions(3)
-	require.EqualValues(t, 1, sendParts(t, stream, 0, mixedOrders(t)).ok(t).Parts[0].Offset, "its resend still succeeds")
-	require.Contains(t, string(sendParts(t, stream, 20, mixedOrders(t)).ok(t).Parts[0].Error), string(apierr.ReasonPartitioned))
-	require.EqualValues(t, 21, r.real.Stats().Next)
 }

@@ -143,18 +143,18 @@ var namesNoConsumer = strings.Fields(`
 	Log/Produce Log/ProduceStream Log/Consume Log/ConsumeStream Log/GetOffsets Log/GetServers
 	Topics/ProduceBatchStream Topics/GetOffsets Topics/ListTopics Jobs/GetOffsets
 	Keys/Get Keys/Read Keys/GetMany Keys/ReadRange Keys/Delete
-	Node/FetchKey Node/FetchKeys Node/FetchKeyRange Node/GatherKeys Node/EnableTopics Node/Fetch Node/FetchTopic Node/FetchStream
+	Node/FetchKey Node/FetchKeys Node/FetchKeyRange Node/GatherKeys Node/Fetch Node/FetchTopic Node/FetchStream
 	Node/FetchTopicStream Node/Offsets Node/TopicOffsets Kafka/FetchPartitions Kafka/ListOffsets Kafka/DescribeTopics
 	Transactions/List Transactions/Abort Kafka/DescribeTransactions
 
 	Topics/ListCursors Topics/ListQueues Groups/List Kafka/ListGroups
-	Node/PlanBackup Node/PlanBackupPages Node/FetchBackup Node/FetchBackupPages
+	Node/PlanBackupPages Node/FetchBackup Node/FetchBackupPages
 
 	Topics/CreateTopic Topics/SetTopic Topics/TrimTopic Topics/DeleteTopic Topics/Erase Topics/GetErasure Kafka/ChangeTopics
-	Mirror/Read Mirror/ReadPages Mirror/Describe Mirror/DescribePages Mirror/Copy Mirror/ChangeLink Mirror/ChangeCopies Mirror/StartTopic
+	Mirror/ReadPages Mirror/Describe Mirror/DescribePages Mirror/Copy Mirror/ChangeLink Mirror/ChangeCopies Mirror/StartTopic
 
 	Node/ReadIndex Node/WatchCluster Node/Stats Node/Join Node/Promise Node/TransferLeadership Node/Upgrade Node/RemovePeer Node/ForceVote
-	Node/FetchEntries Node/FetchCheckpoint Node/StreamCheckpoint Node/CompareHash Node/ListKeys Node/InstallKey Node/UseKey Node/RemoveKey Node/Tunnel
+	Node/FetchEntries Node/StreamCheckpoint Node/CompareHash Node/ListKeys Node/InstallKey Node/UseKey Node/RemoveKey Node/Tunnel
 
 	Node/AppendKafka`)
 
@@ -222,7 +222,7 @@ func (r *namesRig) set(names authz.ConsumerNames, rules ...string) {
 }
 
 func forAlice(ctx context.Context) context.Context {
-	return metadata.AppendToOutgoingContext(ctx, record.MetadataPrincipal, "alice")
+	return metadata.AppendToOutgoingContext(ctx, record.MetadataPrincipal, "alice", record.MetadataLocations, "true")
 }
 
 // commit creates a Kafka group with an offset in orders.
@@ -247,7 +247,7 @@ func (r *namesRig) prepare(partitions int, suffix string) (bare string, _ *strin
 	return bare, strings.NewReplacer(
 		"$topicBytes", bytes([]byte(bare)), "$topic", bare+suffix, "$bare", bare, "$group", bytes([]byte("billing")),
 		"$done", done, "$receipt", receipt, "$ack", bytes(ack),
-		"$producer", bytes(fmt.Appendf(nil, "%16d", r.topics)), "$records", bytes(batch(0, "v").Records),
+		"$producer", bytes(fmt.Appendf(nil, "%16d", r.topics)), "$records", bytes(batch(0, "v").Parts[0].Records),
 	)
 }
 

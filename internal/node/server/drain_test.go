@@ -33,7 +33,7 @@ func TestDrain(t *testing.T) {
 	require.NoError(t, err)
 	_, err = tail.Header()
 	require.NoError(t, err)
-	fetch, err := r.proxy().FetchStream(ctx, &nodev1.FetchRequest{HeartbeatMs: 20000})
+	fetch, err := r.proxy().FetchTopicStream(ctx, &nodev1.FetchRequest{Topic: "default", HeartbeatMs: 20000, WithHoles: true})
 	require.NoError(t, err)
 	_, err = fetch.Header()
 	require.NoError(t, err)

@@ -134,7 +134,7 @@ func (n *node) submit(b replica.Batch, isStored bool) (server.PendingBatch, erro
 func (n *node) commitLocked(p *pendingBatch) {
 	p.res.FirstOffset, p.res.Count = record.Offset(n.Visible()), p.batch.Count
 	p.res.Parts = []replica.PartResult{{Offset: p.res.FirstOffset}}
-	if b := p.batch; p.isStored {
+	if b := p.batch; p.isStored && !b.Parts[0].Refused {
 		part := record.Part{Topic: record.DefaultTopic, Count: b.Count, Records: b.Parts[0].Records}
 		n.applyLocked(entry.AppendParts(entry.BeginData(nil, 1), &entry.Batch{Count: b.Count, Timestamp: b.Timestamp, Parts: []record.Part{part}}))
 	}
@@ -157,7 +157,7 @@ func (n *node) settle(p *pendingBatch, err error) {
 func (n *node) put(values ...string) { n.putAt(0, values...) }
 
 func (n *node) putAt(timestamp int64, values ...string) {
-	recs := batch(0, values...).Records
+	recs := batch(0, values...).Parts[0].Records
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.commitLocked(&pendingBatch{batch: replica.LegacyBatch(uint32(len(values)), recs, timestamp), isStored: true, done: make(chan struct{})})

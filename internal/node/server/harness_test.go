@@ -99,7 +99,7 @@ func (r *rig) proxy() nodev1.NodeClient { return r.proxyFor("p1", "alice") }
 // proxyFor returns a proxy that makes every call for principal.
 func (r *rig) proxyFor(name, principal string) nodev1.NodeClient {
 	with := func(ctx context.Context) context.Context {
-		return metadata.AppendToOutgoingContext(ctx, "logd-original-principal", principal)
+		return metadata.AppendToOutgoingContext(ctx, "logd-original-principal", principal, "logd-locations", "true")
 	}
 	return nodev1.NewNodeClient(r.dial(tlsconf.RoleProxy, name,
 		grpc.WithUnaryInterceptor(func(ctx context.Context, m string, req, resp any, cc *grpc.ClientConn, next grpc.UnaryInvoker, opts ...grpc.CallOption) error {

@@ -160,7 +160,7 @@ func TestARefusalOnKeysSparesTheRestOfItsBatch(t *testing.T) {
 	create := func(topic, key string) *nodev1.Part { // its record only looks like a tombstone
 		return &nodev1.Part{Topic: topic, Count: 1, Records: record.AppendToBatch(nil, record.Tombstone([]byte(key), 1)), Condition: call(proto.Marshal(ifAbsent())).ok(t)}
 	}
-	s := call(node.AppendKeys(r.ctx)).ok(t)
+	s := call(node.Append(metadata.AppendToOutgoingContext(r.ctx, record.MetadataLocations, "true"))).ok(t)
 	for range 2 {
 		got := sendParts(t, s, 0, create("orders", "a"), create("orders", "a"), create("default", "a"), create("orders", ""), create("orders", "b")).ok(t)
 		require.Equal(t, []any{0, codes.FailedPrecondition, codes.FailedPrecondition, codes.InvalidArgument, 1}, outcomes(t, got))

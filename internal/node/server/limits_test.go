@@ -36,10 +36,10 @@ func (r *rig) rawConn() *http2test.Conn {
 func TestMessagesAreBounded(t *testing.T) {
 	r := start(t)
 	cc := r.dial(tlsconf.RoleProxy, "p1", grpc.WithDefaultCallOptions(grpc.MaxCallSendMsgSize(64<<20)))
-	ctx := metadata.AppendToOutgoingContext(ctxOf(t), "logd-original-principal", "alice")
+	ctx := metadata.AppendToOutgoingContext(ctxOf(t), "logd-original-principal", "alice", "logd-locations", "true")
 	s, err := nodev1.NewNodeClient(cc).Append(ctx)
 	require.NoError(t, err)
-	_ = s.Send(&nodev1.AppendRequest{Records: make([]byte, 4<<20)}) // it may end before it is all sent
+	_ = s.Send(&nodev1.AppendRequest{Parts: []*nodev1.Part{{Records: make([]byte, 4<<20)}}}) // it may end before it is all sent
 	_, err = s.Recv()
 	require.Equal(t, codes.ResourceExhausted, status.Code(err), "%v", err)
 	require.ErrorContains(t, err, "4194304", "the limit is named")

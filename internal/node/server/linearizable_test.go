@@ -30,7 +30,7 @@ var linearReads = map[string]func(*rig, context.Context, uint64) error{
 		return err
 	},
 	"Fetch": func(r *rig, ctx context.Context, off uint64) error {
-		_, err := r.proxy().Fetch(ctx, &nodev1.FetchRequest{Offset: off, Linearizable: true})
+		_, err := r.proxy().FetchTopic(ctx, &nodev1.FetchRequest{Topic: "default", Offset: off, Linearizable: true, WithHoles: true})
 		return err
 	},
 }
@@ -245,7 +245,7 @@ func TestLinearizableIsForSingleReads(t *testing.T) {
 	require.NoError(t, err)
 	_, err = cs.Recv()
 	require.Equal(t, want, reasonOf(t, err))
-	fs, err := r.proxy().FetchStream(ctxOf(t), &nodev1.FetchRequest{Linearizable: true})
+	fs, err := r.proxy().FetchTopicStream(ctxOf(t), &nodev1.FetchRequest{Topic: "default", Linearizable: true, WithHoles: true})
 	require.NoError(t, err)
 	_, err = fs.Recv()
 	require.Equal(t, want, reasonOf(t, err))

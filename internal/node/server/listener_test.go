@@ -310,7 +310,7 @@ func TestCallersCannotCreateMetricSeries(t *testing.T) {
 	before, after := testutil.SeriesAroundFlood(t, reg, func(i int) {
 		_ = client.Invoke(ctx, fmt.Sprintf("/made.Up%d/Method%d", i, i), new(emptypb.Empty), new(emptypb.Empty)) // refused
 		as := metadata.AppendToOutgoingContext(ctx, "logd-original-principal", fmt.Sprintf("principal-%d", i))
-		if _, err := nodev1.NewNodeClient(proxy).Fetch(as, &nodev1.FetchRequest{MaxBytes: 1}); err != nil {
+		if _, err := nodev1.NewNodeClient(proxy).FetchTopic(as, &nodev1.FetchRequest{Topic: "default", MaxBytes: 1, WithHoles: true}); err != nil {
 			t.Error(err)
 		}
 		id := metadata.AppendToOutgoingContext(ctx, "logd-request-id", fmt.Sprintf("id-%d", i))
@@ -331,7 +331,7 @@ func TestAccessLog(t *testing.T) {
 	_, err := r.client().Produce(ctxOf(t), &logv1.ProduceRequest{})
 	require.NoError(t, err)
 	require.Len(t, log.With("access: call", "method=Produce", "code=OK", "took=", "principal=app"), 1)
-	_, err = r.proxy().Fetch(ctxOf(t), &nodev1.FetchRequest{Offset: 9})
+	_, err = r.proxy().FetchTopic(ctxOf(t), &nodev1.FetchRequest{Topic: "default", Offset: 9, WithHoles: true})
 	require.Error(t, err)
 	require.Len(t, log.With("access: call", "method=Fetch", "code=OutOfRange", "principal=alice"), 1, "a proxied call is logged with its principal")
 	_, err = nodev1.NewNodeClient(r.dial(tlsconf.RoleClient, "app")).Join(ctxOf(t), &nodev1.JoinRequest{})

@@ -139,10 +139,6 @@ func TestARefusedPartDoesNotAffectOtherGroups(t *testing.T) {
 	require.Equal(t, []any{codes.PermissionDenied}, outcomes(t, sendParts(t, s, 10, partOf("audit", "x")).ok(t)))
 	require.Equal(t, []any{2}, outcomes(t, sendParts(t, s, 11, partOf("orders", "c")).ok(t)))
 	require.Equal(t, []string{"a", "b", "c"}, r.all("orders"))
-
-	require.NoError(t, s.Send(batch(0, "without parts")))
-	requireDenied(t, call(s.Recv()).err, `"default"`)
-	require.Empty(t, r.all("default"))
 }
 
 func TestARepeatKeepsItsOutcomeWhenRightsChange(t *testing.T) {

@@ -70,7 +70,7 @@ func TestRequestRate(t *testing.T) {
 	proxied := r.proxyFor("p1", "app")
 	r.put("x")
 	testutil.Eventually(t, 20*time.Second, func() error {
-		_, err := proxied.Fetch(ctxOf(t), &nodev1.FetchRequest{})
+		_, err := proxied.FetchTopic(ctxOf(t), &nodev1.FetchRequest{Topic: "default", WithHoles: true})
 		if err == nil {
 			return errors.New("not refused")
 		}
@@ -161,7 +161,7 @@ func TestProduceRateOfStreams(t *testing.T) {
 func TestProduceRateLeavesNoGap(t *testing.T) {
 	r, reg := startWithRates(t, throttle.Rates{Produce: 1024})
 	stream := r.append()
-	require.NoError(t, stream.Send(batch(0, large, large, large)))
+	require.NoError(t, stream.Send(batch(0, large, large, large))) // its part is too large, but counts against the rate
 	_, err := stream.Recv()
 	require.NoError(t, err)
 	_ = stream.Send(batch(3, large, large, large)) // would have to wait half an hour at this rate
@@ -190,7 +190,7 @@ func TestConsumeRate(t *testing.T) {
 		r.put(large)
 	}
 	proxied := r.proxy() // for alice
-	fetch, err := proxied.FetchStream(ctxOf(t), &nodev1.FetchRequest{HeartbeatMs: 50, MaxBytes: 1})
+	fetch, err := proxied.FetchTopicStream(ctxOf(t), &nodev1.FetchRequest{Topic: "default", HeartbeatMs: 50, MaxBytes: 1, WithHoles: true})
 	require.NoError(t, err)
 	next, beats := uint64(0), 0
 	for next < records {
@@ -200,13 +200,13 @@ func TestConsumeRate(t *testing.T) {
 			beats++
 			if beats == 3 {
 				for range 3 { // unary reads have a burst of 2 MiB
-					_, err = proxied.Fetch(ctxOf(t), &nodev1.FetchRequest{MaxBytes: 1})
+					_, err = proxied.FetchTopic(ctxOf(t), &nodev1.FetchRequest{Topic: "default", MaxBytes: 1, WithHoles: true})
 					require.NoError(t, err)
 				}
-				_, err = proxied.Fetch(ctxOf(t), &nodev1.FetchRequest{})
+				_, err = proxied.FetchTopic(ctxOf(t), &nodev1.FetchRequest{Topic: "default", WithHoles: true})
 				throttletest.RequireOverloaded(t, err)
 				require.ErrorContains(t, err, "consume_rate")
-				_, err = r.proxyFor("p1", "bob").Fetch(ctxOf(t), &nodev1.FetchRequest{MaxBytes: 3 * mib})
+				_, err = r.proxyFor("p1", "bob").FetchTopic(ctxOf(t), &nodev1.FetchRequest{Topic: "default", MaxBytes: 3 * mib, WithHoles: true})
 				require.NoError(t, err)
 				r.srv.SetRates(throttle.Rates{Consume: 2 * mib})
 			}

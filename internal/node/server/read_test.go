@@ -10,8 +10,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/logd-io/logd/internal/node/server"
@@ -47,24 +45,25 @@ func reasonOf(t *testing.T, err error) error {
 
 func TestFetchIsSlicedToTheOffset(t *testing.T) {
 	r := start(t)
-	r.put("0", "1", "2")
-	r.put("3")
-	r.put("4", "5")
+	r.putAt(77, "0", "1", "2")
+	r.putAt(77, "3")
+	r.putAt(77, "4", "5")
 	p := r.proxy()
-	resp, err := p.Fetch(ctxOf(t), &nodev1.FetchRequest{Offset: 1})
+	resp, err := p.FetchTopic(ctxOf(t), &nodev1.FetchRequest{Topic: "default", Offset: 1, WithHoles: true})
 	require.NoError(t, err)
 	require.Equal(t, uint64(6), resp.Visible)
 	var got []string
 	next := uint64(1)
 	for _, b := range resp.Batches {
 		require.Equal(t, next, b.FirstOffset)
+		require.EqualValues(t, 77, b.Timestamp, "proxies need it for record checks")
 		next += uint64(b.Count)
 		got = append(got, values(t, b)...)
 	}
 	require.Equal(t, []string{"1", "2", "3", "4", "5"}, got)
 
 	for name, max := range map[string]uint32{"one byte": 1, "the size of the first batch": uint32(2 * (len(encoded("1")) + 1))} {
-		resp, err = p.Fetch(ctxOf(t), &nodev1.FetchRequest{Offset: 1, MaxBytes: max})
+		resp, err = p.FetchTopic(ctxOf(t), &nodev1.FetchRequest{Topic: "default", Offset: 1, MaxBytes: max, WithHoles: true})
 		require.NoError(t, err)
 		require.Len(t, resp.Batches, 1, name)
 		require.Equal(t, []string{"1", "2"}, values(t, resp.Batches[0]), name)
@@ -80,8 +79,8 @@ func TestEndOfTheLog(t *testing.T) {
 			_, err := r.client().Consume(ctxOf(r.t), &logv1.ConsumeRequest{Offset: off})
 			return err
 		},
-		"Fetch": func(r *rig, off uint64) error {
-			_, err := r.proxy().Fetch(ctxOf(r.t), &nodev1.FetchRequest{Offset: off, WaitMs: 20})
+		"FetchTopic": func(r *rig, off uint64) error {
+			_, err := r.proxy().FetchTopic(ctxOf(r.t), &nodev1.FetchRequest{Topic: "default", Offset: off, WaitMs: 20, WithHoles: true})
 			return err
 		},
 		"ConsumeStream": func(r *rig, off uint64) error {
@@ -90,8 +89,8 @@ func TestEndOfTheLog(t *testing.T) {
 			_, err = s.Recv()
 			return err
 		},
-		"FetchStream": func(r *rig, off uint64) error {
-			s, err := r.proxy().FetchStream(ctxOf(r.t), &nodev1.FetchRequest{Offset: off, WaitMs: 20})
+		"FetchTopicStream": func(r *rig, off uint64) error {
+			s, err := r.proxy().FetchTopicStream(ctxOf(r.t), &nodev1.FetchRequest{Topic: "default", Offset: off, WaitMs: 20, WithHoles: true})
 			require.NoError(r.t, err)
 			_, err = s.Recv()
 			return err
@@ -101,7 +100,7 @@ func TestEndOfTheLog(t *testing.T) {
 		for by, leads := range map[string]bool{"leader": true, "follower": false} {
 			for where, off := range map[string]uint64{"next": end, "beyond": end + 1, "the maximum offset": math.MaxUint64} {
 				t.Run(method+"/"+by+"/"+where, func(t *testing.T) {
-					stream := method == "ConsumeStream" || method == "FetchStream"
+					stream := method == "ConsumeStream" || method == "FetchTopicStream"
 					if stream && off == end {
 						t.Skip("a stream waits there: TestStreamsWaitAtTheEnd")
 					}
@@ -134,8 +133,8 @@ func TestADeposedLeaderDoesNotReportOutOfRange(t *testing.T) {
 			_, err := r.client().Consume(ctxOf(r.t), &logv1.ConsumeRequest{Offset: 7})
 			return err
 		},
-		"FetchStream": func(r *rig) error {
-			s, err := r.proxy().FetchStream(ctxOf(r.t), &nodev1.FetchRequest{Offset: 7, WaitMs: 20})
+		"FetchTopicStream": func(r *rig) error {
+			s, err := r.proxy().FetchTopicStream(ctxOf(r.t), &nodev1.FetchRequest{Topic: "default", Offset: 7, WaitMs: 20, WithHoles: true})
 			require.NoError(r.t, err)
 			_, err = s.Recv()
 			return err
@@ -163,7 +162,7 @@ func TestADeposedLeaderDoesNotReportOutOfRange(t *testing.T) {
 func TestElectedButNotReadyLeaderSaysBehind(t *testing.T) {
 	r := start(t)
 	r.updateView(func(v *replica.View) { v.IsLeader = false }) // still named as leader
-	_, err := r.proxy().Fetch(ctxOf(t), &nodev1.FetchRequest{Offset: 5, WaitMs: 10})
+	_, err := r.proxy().FetchTopic(ctxOf(t), &nodev1.FetchRequest{Topic: "default", Offset: 5, WaitMs: 10, WithHoles: true})
 	require.Equal(t, apierr.Behind{}, reasonOf(t, err))
 }
 
@@ -174,7 +173,7 @@ func TestANewLeaderReportsOffsetsOnlyAfterApplyingItsTerm(t *testing.T) {
 	got := make(chan uint64, 2)
 	ctx, p, c := ctxOf(t), r.proxy(), r.client()
 	go func() {
-		resp, _ := p.Offsets(ctx, &nodev1.OffsetsRequest{})
+		resp, _ := p.TopicOffsets(ctx, &nodev1.OffsetsRequest{Topic: "default"})
 		got <- resp.GetVisible()
 	}()
 	go func() {
@@ -187,7 +186,7 @@ func TestANewLeaderReportsOffsetsOnlyAfterApplyingItsTerm(t *testing.T) {
 	require.Equal(t, uint64(2), <-got)
 
 	r.updateView(func(v *replica.View) { v.IsLeader = false })
-	_, err := p.Offsets(ctx, &nodev1.OffsetsRequest{})
+	_, err := p.TopicOffsets(ctx, &nodev1.OffsetsRequest{Topic: "default"})
 	require.Equal(t, apierr.Draining{}, reasonOf(t, err), "the new leader did not apply an entry of its term in time")
 }
 
@@ -196,8 +195,8 @@ func TestMinimumPosition(t *testing.T) {
 	r.put("0", "1")
 	p := r.proxy()
 	ask := func(min uint64) error {
-		_, err := p.Fetch(ctxOf(t), &nodev1.FetchRequest{Offset: 0, MinPosition: min, WaitMs: 20})
-		s, serr := p.FetchStream(ctxOf(t), &nodev1.FetchRequest{Offset: 0, MinPosition: min, WaitMs: 20})
+		_, err := p.FetchTopic(ctxOf(t), &nodev1.FetchRequest{Topic: "default", Offset: 0, MinPosition: min, WaitMs: 20, WithHoles: true})
+		s, serr := p.FetchTopicStream(ctxOf(t), &nodev1.FetchRequest{Topic: "default", Offset: 0, MinPosition: min, WaitMs: 20, WithHoles: true})
 		require.NoError(t, serr)
 		_, serr = s.Recv()
 		require.Equal(t, err == nil, serr == nil, "Fetch %v, FetchStream %v", err, serr)
@@ -214,7 +213,7 @@ func TestMinimumPosition(t *testing.T) {
 
 	got := make(chan error, 1)
 	go func() {
-		_, err := p.Fetch(ctxOf(t), &nodev1.FetchRequest{Offset: 0, MinPosition: 3, WaitMs: 20000})
+		_, err := p.FetchTopic(ctxOf(t), &nodev1.FetchRequest{Topic: "default", Offset: 0, MinPosition: 3, WaitMs: 20000, WithHoles: true})
 		got <- err
 	}()
 	r.put("2")
@@ -231,7 +230,7 @@ func TestFetchWaitsForTheOffset(t *testing.T) {
 			got := make(chan *nodev1.FetchResponse, 1)
 			p := r.proxy()
 			go func() {
-				resp, _ := p.Fetch(ctxOf(t), &nodev1.FetchRequest{WaitMs: 20000})
+				resp, _ := p.FetchTopic(ctxOf(t), &nodev1.FetchRequest{Topic: "default", WaitMs: 20000, WithHoles: true})
 				got <- resp
 			}()
 			r.put("late")
@@ -248,7 +247,7 @@ func TestStreamsWaitAtTheEnd(t *testing.T) {
 	require.NoError(t, err)
 	_, err = cs.Header()
 	require.NoError(t, err, "an idle stream sends its headers")
-	fs, err := r.proxy().FetchStream(ctxOf(t), &nodev1.FetchRequest{Offset: 1, HeartbeatMs: 10})
+	fs, err := r.proxy().FetchTopicStream(ctxOf(t), &nodev1.FetchRequest{Topic: "default", Offset: 1, HeartbeatMs: 10, WithHoles: true})
 	require.NoError(t, err)
 	_, err = fs.Header()
 	require.NoError(t, err)
@@ -284,8 +283,8 @@ func TestConsumerThatDoesNotReadIsCutOff(t *testing.T) {
 			require.NoError(r.t, err)
 			return s, &logv1.ConsumeResponse{}
 		},
-		"FetchStream": func(r *rig, cc *grpc.ClientConn) (interface{ RecvMsg(any) error }, any) {
-			s, err := nodev1.NewNodeClient(cc).FetchStream(ctxOf(r.t), &nodev1.FetchRequest{})
+		"FetchTopicStream": func(r *rig, cc *grpc.ClientConn) (interface{ RecvMsg(any) error }, any) {
+			s, err := nodev1.NewNodeClient(cc).FetchTopicStream(ctxOf(r.t), &nodev1.FetchRequest{Topic: "default", WithHoles: true})
 			require.NoError(r.t, err)
 			return s, &nodev1.FetchResponse{}
 		},
@@ -330,40 +329,8 @@ func TestOffsetsAtATime(t *testing.T) {
 		resp, err := c.GetOffsets(ctxOf(t), &logv1.GetOffsetsRequest{Time: &at})
 		require.NoError(t, err)
 		require.Equal(t, want, resp.GetAtTime())
-		off, err := r.proxy().Offsets(ctxOf(t), &nodev1.OffsetsRequest{Time: &at})
+		off, err := r.proxy().TopicOffsets(ctxOf(t), &nodev1.OffsetsRequest{Topic: "default", Time: &at})
 		require.NoError(t, err)
 		require.Equal(t, want, off.GetAtTime())
 	}
-}
-
-// Only a stream for a backup has the cluster's id.
-func TestFetchStreamForBackup(t *testing.T) {
-	r := start(t)
-	r.putAt(77, "0")
-	admin := nodev1.NewNodeClient(r.dial(tlsconf.RoleAdmin, "ops"))
-	first := func(req *nodev1.FetchRequest) *nodev1.FetchResponse {
-		s, err := admin.FetchStream(ctxOf(t), req)
-		require.NoError(t, err)
-		resp, err := s.Recv()
-		require.NoError(t, err)
-		return resp
-	}
-	resp := first(&nodev1.FetchRequest{ForBackup: true})
-	require.Equal(t, cluster, resp.GetClusterId())
-	require.EqualValues(t, 77, resp.GetBatches()[0].GetTimestamp())
-	require.Equal(t, []string{"0"}, values(t, resp.GetBatches()[0]))
-	require.Equal(t, cluster, first(&nodev1.FetchRequest{Offset: 1, HeartbeatMs: 10, ForBackup: true}).GetClusterId(), "a heartbeat has the cluster id too")
-
-	resp = first(&nodev1.FetchRequest{})
-	require.Empty(t, resp.GetClusterId())
-	require.EqualValues(t, 77, resp.GetBatches()[0].GetTimestamp(), "proxies need it for record checks")
-
-	r.updateView(func(v *replica.View) { v.ClusterID = "" })
-	s, err := admin.FetchStream(ctxOf(t), &nodev1.FetchRequest{ForBackup: true})
-	require.NoError(t, err)
-	_, err = s.Recv()
-	require.Equal(t, apierr.Draining{}, reasonOf(t, err), "a node without a cluster may be about to join one")
-
-	_, err = admin.Fetch(ctxOf(t), &nodev1.FetchRequest{ForBackup: true})
-	require.Equal(t, codes.InvalidArgument, status.Code(err), "%v", err)
 }

@@ -16,50 +16,13 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
-func TestAnOldProxyCountsInOffsetsOfDefault(t *testing.T) {
-	r := startTopics(t, aliceAndBob)
-	p := r.proxy()
-	r.fill("default", "0")
-	tail := call(p.FetchStream(r.ctx, &nodev1.FetchRequest{HeartbeatMs: 30_000})).ok(t)
-	call(tail.Recv()).ok(t)
-	r.fill("orders", "a", "b", "c")
-	s := call(p.Append(r.ctx)).ok(t)
-	require.NoError(t, s.Send(batch(0, "1")))
-	ack := call(s.Recv()).ok(t)
-	require.Equal(t, []uint64{1, 5}, []uint64{ack.FirstOffset, ack.Position})
-
-	resp := call(tail.Recv()).ok(t)
-	require.Equal(t, []string{"1"}, values(t, resp.Batches[0]))
-	require.EqualValues(t, 2, resp.Visible)
-	require.Nil(t, resp.Batches[0].Position)
-	for positions, next := range map[bool]uint64{false: 2, true: 5} {
-		fetch := func(offset, seen uint64) callResult[*nodev1.FetchResponse] {
-			return call(p.Fetch(r.ctx, &nodev1.FetchRequest{Offset: offset, MinPosition: seen, Positions: positions, WaitMs: 20_000}))
-		}
-		require.Equal(t, next, fetch(1, next).ok(t).Visible)
-		require.Equal(t, apierr.PositionUnknown{Visible: next}, fetch(1, next+1).refusal(t))
-		info, _ := apierr.From(fetch(3, 0).err)
-		require.Equal(t, apierr.OutOfRange{Offset: 3, Next: 2}, info.Err())
-		require.Equal(t, positions, info.Metadata[apierr.KeyPosition] == "5")
-		require.Equal(t, next, call(p.Offsets(r.ctx, &nodev1.OffsetsRequest{Positions: positions})).ok(t).Visible)
-		watch := call(p.WatchCluster(r.ctx, &nodev1.WatchClusterRequest{Positions: positions})).ok(t)
-		require.Equal(t, next, call(watch.Recv()).ok(t).Visible)
-	}
-	require.EqualValues(t, 2, call(p.Fetch(r.ctx, &nodev1.FetchRequest{Linearizable: true})).ok(t).Visible)
-	require.EqualValues(t, 2, call(r.as("alice").GetOffsets(r.ctx, &logv1.GetOffsetsRequest{})).ok(t).Next)
-	require.IsType(t, apierr.Invalid{}, call(p.Fetch(r.ctx, &nodev1.FetchRequest{Topic: "orders"})).refusal(t))
-	r.becomeFollower()
-	require.Equal(t, apierr.Behind{Visible: 2}, call(p.Fetch(r.ctx, &nodev1.FetchRequest{MinPosition: 3})).refusal(t))
-	require.Equal(t, apierr.Behind{Visible: 5}, call(p.Fetch(r.ctx, &nodev1.FetchRequest{Offset: 2, Positions: true})).refusal(t))
-}
-
 func TestFetchTopicReturnsPositions(t *testing.T) {
 	r := startTopics(t, onlyOrders)
 	p := r.proxy()
 	require.Equal(t, apierr.PositionUnknown{},
-		call(p.FetchTopic(r.ctx, &nodev1.FetchRequest{Topic: "orders", MinPosition: math.MaxUint64, WaitMs: 20_000})).refusal(t))
+		call(p.FetchTopic(r.ctx, &nodev1.FetchRequest{Topic: "orders", MinPosition: math.MaxUint64, WaitMs: 20_000, WithHoles: true})).refusal(t))
 	call(r.root.ProduceBatch(r.ctx, batchOf([]string{"audit", "x", "y"}, []string{"orders", "a", "b"}, []string{"audit", "z"}))).ok(t)
-	resp := call(p.FetchTopic(r.ctx, &nodev1.FetchRequest{Topic: "orders", Offset: 1, MinPosition: 5})).ok(t)
+	resp := call(p.FetchTopic(r.ctx, &nodev1.FetchRequest{Topic: "orders", Offset: 1, MinPosition: 5, WithHoles: true})).ok(t)
 	require.Len(t, resp.Batches, 1)
 	b := resp.Batches[0]
 	require.Equal(t, []string{"b"}, values(t, b))
@@ -67,7 +30,7 @@ func TestFetchTopicReturnsPositions(t *testing.T) {
 	o := call(p.TopicOffsets(r.ctx, &nodev1.OffsetsRequest{Topic: "orders", Time: proto.Int64(math.MaxInt64)})).ok(t)
 	require.Equal(t, []uint64{0, 2, 2, 5, resp.TopicId}, []uint64{o.Lowest, o.GetNext(), o.GetAtTime(), o.Visible, o.TopicId})
 
-	idle := call(p.FetchTopicStream(r.ctx, &nodev1.FetchRequest{Topic: "orders", Offset: 2, HeartbeatMs: 10})).ok(t)
+	idle := call(p.FetchTopicStream(r.ctx, &nodev1.FetchRequest{Topic: "orders", Offset: 2, HeartbeatMs: 10, WithHoles: true})).ok(t)
 	beat := call(idle.Recv()).ok(t)
 	r.fill("audit", "w")
 	for beat.Visible != 6 {
@@ -82,7 +45,7 @@ func TestOnlyAConfirmedLeaderTellsAProxyThatATopicIsMissing(t *testing.T) {
 	p := r.proxy()
 	requireRefusal := func(want error) {
 		t.Helper()
-		for _, req := range []*nodev1.FetchRequest{{Topic: "none"}, {Topic: "orders", TopicId: 99}} {
+		for _, req := range []*nodev1.FetchRequest{{Topic: "none", WithHoles: true}, {Topic: "orders", TopicId: 99, WithHoles: true}} {
 			require.IsType(t, want, call(p.FetchTopic(r.ctx, req)).refusal(t))
 			require.IsType(t, want, call(call(p.FetchTopicStream(r.ctx, req)).ok(t).Recv()).refusal(t))
 		}
@@ -95,7 +58,7 @@ func TestOnlyAConfirmedLeaderTellsAProxyThatATopicIsMissing(t *testing.T) {
 	r.becomeFollower()
 	requireRefusal(apierr.Behind{})
 
-	s := call(p.FetchTopicStream(r.ctx, &nodev1.FetchRequest{Topic: "late", WaitMs: 30_000, HeartbeatMs: 30_000})).ok(t)
+	s := call(p.FetchTopicStream(r.ctx, &nodev1.FetchRequest{Topic: "late", WaitMs: 30_000, HeartbeatMs: 30_000, WithHoles: true})).ok(t)
 	call(s.Header()).ok(t)
 	require.NoError(t, r.real.CreateTopic(r.ctx, "late", record.TopicConfig{}, 0))
 	require.NotZero(t, call(s.Recv()).ok(t).TopicId)
@@ -127,7 +90,7 @@ func TestAFollowerWaitsForTheLeadersChangesOfTopics(t *testing.T) {
 	}
 	p := r.proxy()
 	require.IsType(t, apierr.Behind{}, ahead(func() error { return nil }, func() error {
-		return call(p.FetchTopic(r.ctx, &nodev1.FetchRequest{Topic: "orders", Linearizable: true})).err
+		return call(p.FetchTopic(r.ctx, &nodev1.FetchRequest{Topic: "orders", Linearizable: true, WithHoles: true})).err
 	}))
 	require.IsType(t, apierr.TopicNotFound{}, ahead(func() error { return r.real.DeleteTopic(r.ctx, "orders", 0) }, func() error {
 		return call(r.alice.Consume(r.ctx, &logv1.TopicConsumeRequest{Topic: "orders", Linearizable: true})).err
@@ -150,7 +113,7 @@ func TestAStreamEndsWithItsTopicOrItsRight(t *testing.T) {
 	for _, topic := range []string{"orders", "orders.gone", "audit", "default"} {
 		r.fill(topic, "a")
 		direct := call(r.alice.ConsumeStream(r.ctx, &logv1.TopicConsumeRequest{Topic: topic})).ok(t)
-		proxied := call(p.FetchTopicStream(r.ctx, &nodev1.FetchRequest{Topic: topic, HeartbeatMs: 30_000})).ok(t)
+		proxied := call(p.FetchTopicStream(r.ctx, &nodev1.FetchRequest{Topic: topic, HeartbeatMs: 30_000, WithHoles: true})).ok(t)
 		next[topic] = []func() error{func() error { return call(direct.Recv()).err }, func() error { return call(proxied.Recv()).err }}
 		for _, recv := range next[topic] {
 			require.NoError(t, recv())

@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -114,7 +113,7 @@ func TestFetchEntriesIsBounded(t *testing.T) {
 	require.NoError(t, err)
 	_, err = s.Recv()
 	require.Equal(t, apierr.ReasonOverloaded, apierr.ReasonOf(err))
-	_, err = peer.FetchCheckpoint(ctxOf(t), &nodev1.FetchCheckpointRequest{MaxIndex: 9})
+	_, err = call(peer.StreamCheckpoint(ctxOf(t), &nodev1.FetchCheckpointRequest{MaxIndex: 9})).ok(t).Recv()
 	require.Equal(t, apierr.ReasonOverloaded, apierr.ReasonOf(err))
 	close(release)
 	for _, s := range open {
@@ -123,34 +122,22 @@ func TestFetchEntriesIsBounded(t *testing.T) {
 		_, err = s.Recv()
 		require.ErrorIs(t, err, io.EOF)
 	}
-	_, err = peer.FetchCheckpoint(ctxOf(t), &nodev1.FetchCheckpointRequest{MaxIndex: 9})
+	_, err = call(peer.StreamCheckpoint(ctxOf(t), &nodev1.FetchCheckpointRequest{MaxIndex: 9})).ok(t).Recv()
 	require.NoError(t, err)
 }
 
-func TestFetchCheckpoint(t *testing.T) {
+func TestStreamCheckpoint(t *testing.T) {
 	r := start(t)
 	r.node.ckpt = repair.Checkpoint{Index: 7, Term: 2, Next: 30, Bytes: 400, Config: []byte("c"), ConfigIndex: 1}
-	r.node.ckptState = bytes.Repeat([]byte("s"), 4<<20)
-	resp, err := r.peer("n2").FetchCheckpoint(ctxOf(t), &nodev1.FetchCheckpointRequest{MaxIndex: 6})
-	require.NoError(t, err)
-	require.Zero(t, resp.Index)
-	large := grpc.MaxCallRecvMsgSize(8 << 20) // a checkpoint exceeds gRPC's default limit
-	resp, err = r.peer("n2").FetchCheckpoint(ctxOf(t), &nodev1.FetchCheckpointRequest{MaxIndex: 7}, large)
+	r.node.ckptState = bytes.Repeat([]byte("state"), 1<<20+1) // it exceeds gRPC's limit for a message
+	stream := call(r.peer("n2").StreamCheckpoint(ctxOf(t), &nodev1.FetchCheckpointRequest{MaxIndex: 6})).ok(t)
+	require.Zero(t, call(stream.Recv()).ok(t).Index)
+	require.ErrorIs(t, call(stream.Recv()).err, io.EOF)
+
+	stream = call(r.peer("n2").StreamCheckpoint(ctxOf(t), &nodev1.FetchCheckpointRequest{MaxIndex: 7})).ok(t)
+	resp, err := stream.Recv()
 	require.NoError(t, err)
 	require.Equal(t, []uint64{7, 2, 30, 400, 1}, []uint64{resp.Index, resp.Term, resp.NextOffset, resp.LogBytes, resp.ConfigurationIndex})
-	require.Len(t, resp.State, 4<<20)
-}
-
-func TestOnlyTheStreamCarriesALargeCheckpoint(t *testing.T) {
-	r := start(t)
-	r.node.ckpt, r.node.ckptState = repair.Checkpoint{Index: 7}, bytes.Repeat([]byte("state"), 1<<20+1)
-	req := &nodev1.FetchCheckpointRequest{MaxIndex: 7}
-	_, err := r.peer("n2").FetchCheckpoint(ctxOf(t), req)
-	require.ErrorContains(t, err, "use StreamCheckpoint")
-	stream, err := r.peer("n2").StreamCheckpoint(ctxOf(t), req)
-	require.NoError(t, err)
-	resp, err := stream.Recv()
-	require.EqualValues(t, 7, resp.GetIndex())
 	var state []byte
 	for err == nil {
 		resp, err = stream.Recv()

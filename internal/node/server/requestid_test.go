@@ -1,16 +1,13 @@
 package server_test
 
 import (
-	"bytes"
 	"context"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc/metadata"
-	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/logd-io/logd/internal/replica"
-	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/tlsconf"
@@ -61,35 +58,6 @@ func TestARequestIDIsForOneRecord(t *testing.T) {
 	resp, err = logv1.NewLogClient(r.dial(tlsconf.RoleClient, "other")).Produce(withRequestID(t, "1"), &logv1.ProduceRequest{})
 	require.NoError(t, err)
 	require.EqualValues(t, 2, resp.GetOffset())
-}
-
-// A proxy assumes that the batches after a refused one are refused too, so none of them may reach the log.
-func TestAReusedRequestIDOnAnAppendStream(t *testing.T) {
-	r := startTopics(t, "p, alice, default, produce\n")
-	key := bytes.Repeat([]byte{1}, 16)
-	batch := func(seq uint64, value string, key []byte) *nodev1.AppendRequest {
-		return &nodev1.AppendRequest{
-			ProducerId: bytes.Repeat([]byte{7}, 16), FirstSequence: seq, Count: 1,
-			Records: protowire.AppendBytes(nil, encoded(value)), RequestKey: key,
-		}
-	}
-	s, err := r.proxy().Append(ctxOf(t))
-	require.NoError(t, err)
-	for i, b := range []*nodev1.AppendRequest{batch(0, "one", key), batch(1, "two", nil), batch(2, "three", key), batch(3, "four", nil)} {
-		_ = s.Send(b) // the refusal may have ended the stream
-		if i == 0 {
-			_, err := s.Recv() // the first batch is in the log
-			require.NoError(t, err)
-		}
-	}
-	ack, err := s.Recv()
-	require.NoError(t, err)
-	require.EqualValues(t, 1, ack.GetFirstSequence())
-	_, err = s.Recv()
-	info, _ := apierr.From(err)
-	require.Equal(t, apierr.RequestIDReused{Offset: 0}, info.Err())
-	require.Equal(t, 3, r.count(), "the batch after the refused one is not submitted")
-	require.Equal(t, []string{"one", "two"}, r.all("default"))
 }
 
 func TestARequestIDInFlightIsReportedAsSuch(t *testing.T) {

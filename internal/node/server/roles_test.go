@@ -53,11 +53,11 @@ var allowedRoles = map[string]string{
 	"/node.v1.Node/Append": "proxy admin", "/node.v1.Node/Fetch": "proxy admin",
 	"/node.v1.Node/FetchStream": "proxy admin", "/node.v1.Node/Offsets": "proxy admin",
 	"/node.v1.Node/FetchTopic": "proxy admin", "/node.v1.Node/FetchTopicStream": "proxy admin",
-	"/node.v1.Node/TopicOffsets": "proxy admin", "/node.v1.Node/EnableTopics": "proxy admin",
-	"/node.v1.Node/PlanBackup": "admin", "/node.v1.Node/FetchBackup": "admin", "/node.v1.Node/PlanBackupPages": "admin", "/node.v1.Node/FetchBackupPages": "admin",
+	"/node.v1.Node/TopicOffsets": "proxy admin",
+	"/node.v1.Node/FetchBackup":  "admin", "/node.v1.Node/PlanBackupPages": "admin", "/node.v1.Node/FetchBackupPages": "admin",
 	"/node.v1.Node/WatchCluster": "proxy storage admin", "/node.v1.Node/Stats": "proxy storage admin",
 	"/node.v1.Node/Join": "storage", "/node.v1.Node/Promise": "storage",
-	"/node.v1.Node/FetchEntries": "storage", "/node.v1.Node/FetchCheckpoint": "storage",
+	"/node.v1.Node/FetchEntries":     "storage",
 	"/node.v1.Node/StreamCheckpoint": "storage",
 	"/node.v1.Node/ReadIndex":        "storage", "/node.v1.Node/CompareHash": "storage",
 	"/node.v1.Node/TransferLeadership": "admin", "/node.v1.Node/RemovePeer": "admin", "/node.v1.Node/ForceVote": "admin",
@@ -81,7 +81,7 @@ var allowedRoles = map[string]string{
 	"/node.v1.Kafka/Transact":          "proxy admin", "/node.v1.Kafka/DescribeTransactions": "proxy admin",
 	"/log.v1.Transactions/List": "client proxy admin", "/log.v1.Transactions/Abort": "client proxy admin",
 	"/node.v1.Node/AppendKafka": "proxy admin",
-	"/node.v1.Mirror/Describe":  "admin", "/node.v1.Mirror/Read": "admin", "/node.v1.Mirror/Copy": "admin",
+	"/node.v1.Mirror/Describe":  "admin", "/node.v1.Mirror/Copy": "admin",
 	"/node.v1.Mirror/DescribePages": "admin", "/node.v1.Mirror/ReadPages": "admin",
 	"/node.v1.Mirror/ChangeLink": "admin", "/node.v1.Mirror/ChangeCopies": "admin", "/node.v1.Mirror/StartTopic": "admin",
 }
@@ -159,7 +159,7 @@ func TestOnlyAProxyMayNameAPrincipal(t *testing.T) {
 	require.NoError(t, err)
 	_, err = p.Stats(ctxOf(t), &nodev1.StatsRequest{})
 	require.NoError(t, err, "a proxy's own call needs no principal")
-	_, err = p.Fetch(ctxOf(t), &nodev1.FetchRequest{})
+	_, err = p.FetchTopic(ctxOf(t), &nodev1.FetchRequest{Topic: "default", WithHoles: true})
 	require.Equal(t, codes.PermissionDenied, status.Code(err), "a fetch without a principal")
 	stream, err := p.Append(ctxOf(t))
 	require.NoError(t, err)
@@ -172,7 +172,7 @@ func TestPrincipalHashCoversPrincipalAndCertificate(t *testing.T) {
 	principalHash := func(proxy, principal string) uint64 {
 		stream, err := r.proxyFor(proxy, principal).Append(ctxOf(t))
 		require.NoError(t, err)
-		require.NoError(t, stream.Send(&nodev1.AppendRequest{Count: 1, Records: []byte{0}}))
+		require.NoError(t, stream.Send(batch(0, "a")))
 		_, err = stream.Recv()
 		require.NoError(t, err)
 		return r.last().PrincipalHash
@@ -264,11 +264,11 @@ func TestACallMeantForAnotherClusterIsRefused(t *testing.T) {
 			return err
 		},
 		"Fetch": func(ctx context.Context) error {
-			_, err := p.Fetch(ctx, &nodev1.FetchRequest{MaxBytes: 1, WaitMs: 1})
+			_, err := p.FetchTopic(ctx, &nodev1.FetchRequest{Topic: "default", MaxBytes: 1, WaitMs: 1, WithHoles: true})
 			return err
 		},
 		"FetchStream": func(ctx context.Context) error {
-			s, err := p.FetchStream(ctx, &nodev1.FetchRequest{MaxBytes: 1})
+			s, err := p.FetchTopicStream(ctx, &nodev1.FetchRequest{Topic: "default", MaxBytes: 1, WithHoles: true})
 			require.NoError(t, err)
 			_, err = s.Recv()
 			return err

@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -77,7 +78,7 @@ func routes(cfg *Config, streams *call.Supervisor, tracker *progress.Tracker, er
 	repairs := cluster.NewRepairs(rep, streams)
 	keys := &cluster.Keys{Keyring: cfg.Keyring, Logger: cfg.Logger}
 
-	return handlers{
+	all := handlers{
 		logv1.Log_Produce_FullMethodName:       raw(writes.Produce(writes.ParseLogRecord)),
 		logv1.Log_ProduceStream_FullMethodName: rawStream(writes.ProduceStream(writes.ParseLogRecord)),
 		logv1.Log_Consume_FullMethodName:       raw(reads.ConsumeLog),
@@ -140,24 +141,17 @@ func routes(cfg *Config, streams *call.Supervisor, tracker *progress.Tracker, er
 		logv1.Transactions_Abort_FullMethodName: unary(transacting.Abort),
 
 		nodev1.Node_Append_FullMethodName:             rawStream(writes.Append),
-		nodev1.Node_AppendKeys_FullMethodName:         rawStream(writes.Append),
 		nodev1.Node_AppendKafka_FullMethodName:        rawStream(writes.AppendKafka),
 		nodev1.Node_FetchKey_FullMethodName:           unary(reads.FetchKey),
 		nodev1.Node_FetchKeys_FullMethodName:          unary(reads.FetchKeys),
 		nodev1.Node_FetchKeyRange_FullMethodName:      unary(reads.FetchKeyRange),
 		nodev1.Node_GatherKeys_FullMethodName:         rawStream(reads.GatherKeys(errs)),
-		nodev1.Node_EnableTopics_FullMethodName:       unary(writes.EnableTopics),
-		nodev1.Node_Fetch_FullMethodName:              raw(reads.Fetch(false)),
-		nodev1.Node_FetchTopic_FullMethodName:         raw(reads.Fetch(true)),
-		nodev1.Node_FetchStream_FullMethodName:        rawStream(reads.FetchStream(false)),
-		nodev1.Node_FetchTopicStream_FullMethodName:   rawStream(reads.FetchStream(true)),
-		nodev1.Node_Offsets_FullMethodName:            unary(reads.Offsets),
+		nodev1.Node_FetchTopic_FullMethodName:         unary(reads.FetchTopic),
+		nodev1.Node_FetchTopicStream_FullMethodName:   serverStream(reads.FetchTopicStream),
 		nodev1.Node_TopicOffsets_FullMethodName:       unary(reads.TopicOffsets),
 		nodev1.Node_ReadIndex_FullMethodName:          unary(tracker.ReadIndex),
 		nodev1.Node_HoldCursor_FullMethodName:         rawStream(consuming.HoldCursor),
 		nodev1.Node_Finish_FullMethodName:             unary(consuming.Finish),
-		nodev1.Node_PlanBackup_FullMethodName:         unary(backups.PlanBackup),
-		nodev1.Node_FetchBackup_FullMethodName:        unpaged(backups.FetchBackup),
 		nodev1.Node_PlanBackupPages_FullMethodName:    serverStream(backups.PlanBackupPages),
 		nodev1.Node_FetchBackupPages_FullMethodName:   paged(backups.FetchBackup),
 		nodev1.Node_WatchCluster_FullMethodName:       serverStream(state.WatchCluster),
@@ -169,7 +163,6 @@ func routes(cfg *Config, streams *call.Supervisor, tracker *progress.Tracker, er
 		nodev1.Node_RemovePeer_FullMethodName:         unary(members.RemovePeer),
 		nodev1.Node_ForceVote_FullMethodName:          unary(members.ForceVote),
 		nodev1.Node_FetchEntries_FullMethodName:       serverStream(repairs.FetchEntries),
-		nodev1.Node_FetchCheckpoint_FullMethodName:    unary(repairs.FetchCheckpoint),
 		nodev1.Node_StreamCheckpoint_FullMethodName:   serverStream(repairs.StreamCheckpoint),
 		nodev1.Node_CompareHash_FullMethodName:        unary(repairs.CompareHash),
 		nodev1.Node_ListKeys_FullMethodName:           unary(keys.ListKeys),
@@ -196,15 +189,15 @@ func routes(cfg *Config, streams *call.Supervisor, tracker *progress.Tracker, er
 		nodev1.Kafka_Transact_FullMethodName:             unary(transacting.Transact),
 		nodev1.Kafka_DescribeTransactions_FullMethodName: unary(transacting.DescribeTransactions),
 
-		nodev1.Mirror_Read_FullMethodName:          unpaged(mirrors.Read),
 		nodev1.Mirror_ReadPages_FullMethodName:     paged(mirrors.Read),
 		nodev1.Mirror_DescribePages_FullMethodName: paged(mirrors.DescribePages),
-		nodev1.Mirror_Describe_FullMethodName:      unary(mirrors.Describe),
 		nodev1.Mirror_Copy_FullMethodName:          unary(mirrors.Copy),
 		nodev1.Mirror_ChangeLink_FullMethodName:    unary(mirrors.ChangeLink),
 		nodev1.Mirror_ChangeCopies_FullMethodName:  unary(mirrors.ChangeCopies),
 		nodev1.Mirror_StartTopic_FullMethodName:    unary(mirrors.StartTopic),
 	}
+	maps.Copy(all, routesForV5(writes, reads, backups, mirrors))
+	return all
 }
 
 // consume routes a Topics.Consume by whether it names a cursor.
@@ -245,7 +238,7 @@ type handler struct {
 
 // unary adapts the handler of a unary RPC. It refuses a request that cannot be decoded as invalid. gRPC would return
 // INTERNAL, which blames the server.
-func unary[Req any, Resp proto.Message](handle func(context.Context, *Req) (Resp, error)) handler {
+func unary[Req, Resp any](handle func(context.Context, *Req) (Resp, error)) handler {
 	return handler{
 		request: func(receive func(any) error) (any, error) {
 			in := &call.Frame{UsePool: true}
@@ -326,11 +319,6 @@ func paged[Req any](handle func(first *Req, rest pages.Source[Req], stream grpc.
 			return page, stream.RecvMsg(page)
 		}, stream)
 	})
-}
-
-// unpaged adapts the same handler to a stream with one request.
-func unpaged[Req any](handle func(*Req, pages.Source[Req], grpc.ServerStream) error) handler {
-	return serverStream(func(req *Req, stream grpc.ServerStream) error { return handle(req, pages.None[Req], stream) })
 }
 
 // rawStream adapts the handler of a stream that receives its requests itself.

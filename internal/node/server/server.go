@@ -119,6 +119,7 @@ func (s *Server) register(cfg *Config) (*services.Table, error) {
 		unary = append([]grpc.UnaryServerInterceptor{calls.UnaryServer}, unary...)
 		stream = append([]grpc.StreamServerInterceptor{calls.StreamServer}, stream...)
 	}
+	stream = append([]grpc.StreamServerInterceptor{refuseRemoved}, stream...)
 	table := services.New(services.Config{Codec: call.Codec{}, Unary: unary, Stream: stream, Stats: cfg.Tracing.ServerStats()})
 	handlers := routes(cfg, s.streams, s.progress, g.errors, s.draining)
 	for _, desc := range own {
@@ -126,6 +127,7 @@ func (s *Server) register(cfg *Config) (*services.Table, error) {
 			return nil, err
 		}
 	}
+	registerRemoved(table)
 	healthv1.RegisterHealthServer(table, probedHealth{s.health, s.progress})
 	reflection.Register(table)
 	return table, nil

@@ -29,7 +29,7 @@ func requestsWithID(t *testing.T, name string, id, end uint64) map[string][]prot
 	get := &logv1.GetKeyRequest{Topic: name, TopicId: id, Key: key}
 	many := &logv1.GetManyKeysRequest{Topic: name, TopicId: id, Keys: [][]byte{key}}
 	keyRange := &logv1.ReadKeyRangeRequest{Topic: name, TopicId: id, Key: key}
-	fetch := &nodev1.FetchRequest{Topic: name, TopicId: id}
+	fetch := &nodev1.FetchRequest{Topic: name, TopicId: id, WithHoles: true}
 	backup := &nodev1.FetchBackupRequest{Plan: &nodev1.BackupPlan{ClusterId: cluster, End: end, Topics: []*nodev1.BackupTopic{{Name: name, Id: id, Next: 1}}}}
 	read := &nodev1.ReadRequest{ClusterId: cluster, Patterns: []string{name}, Offsets: map[uint64]uint64{id: 0}, NextTopicId: 1000, Format: protocol.Current}
 	return map[string][]proto.Message{
@@ -54,13 +54,12 @@ func requestsWithID(t *testing.T, name string, id, end uint64) map[string][]prot
 		"/node.v1.Node/FetchKeys":        {&nodev1.FetchKeyRequest{Request: call(proto.Marshal(many)).ok(t)}},
 		"/node.v1.Node/FetchKeyRange":    {&nodev1.FetchKeyRequest{Request: call(proto.Marshal(keyRange)).ok(t)}},
 		"/node.v1.Node/FetchKey":         {&nodev1.FetchKeyRequest{Request: call(proto.Marshal(get)).ok(t)}},
-		"/node.v1.Node/Fetch":            {&nodev1.FetchRequest{TopicId: id}},
-		"/node.v1.Node/FetchStream":      {&nodev1.FetchRequest{TopicId: id}},
+		"/node.v1.Node/Fetch":            {&nodev1.FetchRequest{TopicId: id, WithHoles: true}},
+		"/node.v1.Node/FetchStream":      {&nodev1.FetchRequest{TopicId: id, WithHoles: true}},
 		"/node.v1.Node/FetchTopic":       {fetch},
 		"/node.v1.Node/FetchTopicStream": {fetch},
 		"/node.v1.Node/FetchBackup":      {backup},
 		"/node.v1.Node/FetchBackupPages": {backup},
-		"/node.v1.Mirror/Read":           {read},
 		"/node.v1.Mirror/ReadPages":      {read},
 	}
 }

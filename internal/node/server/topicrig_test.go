@@ -193,7 +193,7 @@ func (r *topicRig) all(topic string) (values []string) {
 }
 
 func partOf(topic string, values ...string) *nodev1.Part {
-	return &nodev1.Part{Topic: topic, Count: uint32(len(values)), Records: batch(0, values...).Records}
+	return &nodev1.Part{Topic: topic, Count: uint32(len(values)), Records: batch(0, values...).Parts[0].Records}
 }
 
 func sendParts(t *testing.T, s appendClient, seq uint64, parts ...*nodev1.Part) callResult[*nodev1.AppendResponse] {

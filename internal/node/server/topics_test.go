@@ -9,7 +9,6 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc/codes"
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/logd-io/logd/internal/base/limits/throttle"
@@ -72,19 +71,6 @@ func TestTopicsAreCreatedSetListedAndDeleted(t *testing.T) {
 	}
 }
 
-func TestAReleasedProxyFindsTopicsEnabled(t *testing.T) {
-	r := startTopics(t, onlyOrders)
-	p := r.proxy()
-	watch := call(p.WatchCluster(r.ctx, &nodev1.WatchClusterRequest{HeartbeatMs: 3_600_000})).ok(t)
-	require.True(t, call(watch.Recv()).ok(t).Topics)
-	require.EqualValues(t, replica.Format, call(p.Stats(r.ctx, &nodev1.StatsRequest{})).ok(t).Format)
-	for topic, want := range map[string]codes.Code{"orders": codes.OK, "audit": codes.PermissionDenied, "*": codes.InvalidArgument} {
-		_, err := p.EnableTopics(r.ctx, &nodev1.EnableTopicsRequest{Topics: []string{topic}})
-		require.Equal(t, want, status.Code(err))
-	}
-	require.Equal(t, []string{"default"}, r.listed(r.root, &logv1.ListTopicsRequest{}))
-}
-
 func TestARefusedFirstUseCreatesNoTopic(t *testing.T) {
 	r := startWithLimits(t, onlyOrders, replica.TopicLimits{NoCreate: true})
 	for topic, want := range map[string]codes.Code{"orders": codes.NotFound, "audit": codes.PermissionDenied, "*": codes.InvalidArgument} {
@@ -141,7 +127,7 @@ func TestNoResponseRevealsAForbiddenTopic(t *testing.T) {
 			call(r.alice.CreateTopic(r.ctx, &logv1.CreateTopicRequest{Topic: "secret"})).err,
 			call(lee.SetTopic(r.ctx, &logv1.SetTopicRequest{Topic: "secret"})).err,
 			call(lee.DeleteTopic(r.ctx, &logv1.DeleteTopicRequest{Topic: "secret"})).err,
-			call(p.FetchTopic(r.ctx, &nodev1.FetchRequest{Topic: "secret"})).err,
+			call(p.FetchTopic(r.ctx, &nodev1.FetchRequest{Topic: "secret", WithHoles: true})).err,
 			call(p.TopicOffsets(r.ctx, &nodev1.OffsetsRequest{Topic: "secret"})).err,
 		} {
 			requireDenied(t, err)

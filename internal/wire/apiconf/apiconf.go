@@ -8,7 +8,8 @@ import (
 	"math"
 	"time"
 
-	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
+	"google.golang.org/protobuf/proto"
+
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -32,19 +33,6 @@ type ClientMessage interface {
 	GetAppendOnly() bool
 	GetPartitions() uint32
 	GetCompression() logv1.Compression
-}
-
-// NodeMessage is a message of node.v1 with a topic's configuration.
-type NodeMessage interface {
-	GetRetainNanos() int64
-	GetRetainBytes() int64
-	GetKeys() uint32
-	GetTombstoneNanos() int64
-	GetCompactionLagNanos() int64
-	GetKeepUnfinished() bool
-	GetAppendOnly() bool
-	GetPartitions() uint32
-	GetCompression() uint32
 }
 
 // FromTopic returns the configuration in a message that a node has sent or accepted.
@@ -91,21 +79,7 @@ func TopicFields(req *logv1.SetTopicRequest) record.TopicFields {
 
 // CreateRequest returns the request that creates a topic with the settings of req.
 func CreateRequest(req *logv1.SetTopicRequest) *logv1.CreateTopicRequest {
-	return &logv1.CreateTopicRequest{
-		Topic: req.GetTopic(), RetainSeconds: req.GetRetainSeconds(), RetainBytes: req.GetRetainBytes(), KeepUnfinished: req.GetKeepUnfinished(),
-		Keys: req.GetKeys(), TombstoneSeconds: req.GetTombstoneSeconds(), AppendOnly: req.GetAppendOnly(),
-		Partitions: req.GetPartitions(), CompactionLagSeconds: req.GetCompactionLagSeconds(), Compression: req.GetCompression(),
-	}
-}
-
-// FromNode returns the configuration in a message for a backup or a mirror.
-func FromNode(m NodeMessage) record.TopicConfig {
-	return record.TopicConfig{
-		RetainAge: time.Duration(m.GetRetainNanos()), RetainSize: m.GetRetainBytes(), KeepUnfinished: m.GetKeepUnfinished(),
-		Keys: record.KeyMode(m.GetKeys()), TombstoneAge: time.Duration(m.GetTombstoneNanos()), AppendOnly: m.GetAppendOnly(),
-		Partitions: record.PartitionsField(m.GetPartitions()), CompactionLag: time.Duration(m.GetCompactionLagNanos()),
-		Compression: record.Compression(m.GetCompression()),
-	}
+	return copyByName(&logv1.CreateTopicRequest{}, req)
 }
 
 // Topic puts c into m, and returns m.
@@ -120,48 +94,6 @@ func Topic(c record.TopicConfig, m *logv1.Topic) *logv1.Topic {
 	m.AppendOnly = c.AppendOnly
 	m.Partitions = c.Partitions
 	m.Compression = logv1.Compression(c.Compression)
-	return m
-}
-
-// BackupTopic puts c into m, and returns m.
-func BackupTopic(c record.TopicConfig, m *nodev1.BackupTopic) *nodev1.BackupTopic {
-	m.RetainNanos = int64(c.RetainAge)
-	m.RetainBytes = c.RetainSize
-	m.KeepUnfinished = c.KeepUnfinished
-	m.Keys = uint32(c.Keys)
-	m.TombstoneNanos = int64(c.TombstoneAge)
-	m.CompactionLagNanos = int64(c.CompactionLag)
-	m.AppendOnly = c.AppendOnly
-	m.Partitions = c.Partitions
-	m.Compression = uint32(c.Compression)
-	return m
-}
-
-// MirrorTopic puts c into m, and returns m.
-func MirrorTopic(c record.TopicConfig, m *nodev1.MirrorTopic) *nodev1.MirrorTopic {
-	m.RetainNanos = int64(c.RetainAge)
-	m.RetainBytes = c.RetainSize
-	m.KeepUnfinished = c.KeepUnfinished
-	m.Keys = uint32(c.Keys)
-	m.TombstoneNanos = int64(c.TombstoneAge)
-	m.CompactionLagNanos = int64(c.CompactionLag)
-	m.AppendOnly = c.AppendOnly
-	m.Partitions = c.Partitions
-	m.Compression = uint32(c.Compression)
-	return m
-}
-
-// MirrorOrigin puts c into m, and returns m.
-func MirrorOrigin(c record.TopicConfig, m *nodev1.MirrorOrigin) *nodev1.MirrorOrigin {
-	m.RetainNanos = int64(c.RetainAge)
-	m.RetainBytes = c.RetainSize
-	m.KeepUnfinished = c.KeepUnfinished
-	m.Keys = uint32(c.Keys)
-	m.TombstoneNanos = int64(c.TombstoneAge)
-	m.CompactionLagNanos = int64(c.CompactionLag)
-	m.AppendOnly = c.AppendOnly
-	m.Partitions = c.Partitions
-	m.Compression = uint32(c.Compression)
 	return m
 }
 
@@ -208,6 +140,18 @@ func QueueSettings(c record.QueueConfig) *logv1.QueueSettings {
 		RateLimit: new(c.RateLimit), RatePeriodMs: new(uint64(c.RatePeriod.Milliseconds())), Cron: new(c.Cron), CronZone: new(c.CronZone),
 		Unique: new(c.Unique), SkipOverlap: new(c.SkipOverlap), RateBurst: new(c.RateBurst),
 	}
+}
+
+// copyByName sets each field of to that from has set under the same name, and returns to. The messages with a topic's settings
+// differ in their field numbers, but agree in names and types.
+func copyByName[M proto.Message](to M, from proto.Message) M {
+	target := to.ProtoReflect()
+	for field, value := range from.ProtoReflect().Range {
+		if same := target.Descriptor().Fields().ByName(field.Name()); same != nil {
+			target.Set(same, value)
+		}
+	}
+	return to
 }
 
 func ifSet[Value uint32 | uint64 | bool | string | logv1.KeyMode | logv1.Compression, Fields ~uint16 | ~uint32](optional *Value, field Fields) Fields {

@@ -43,9 +43,9 @@ func TestEveryEncodingCarriesEachPropertyOfATopic(t *testing.T) {
 	require.Equal(t, c, c.With(record.TopicConfig{}, 0))
 
 	require.Equal(t, c, apiconf.FromTopic(apiconf.Topic(c, &logv1.Topic{})))
-	require.Equal(t, c, apiconf.FromNode(apiconf.BackupTopic(c, &nodev1.BackupTopic{})))
-	require.Equal(t, c, apiconf.FromNode(apiconf.MirrorTopic(c, &nodev1.MirrorTopic{})))
-	require.Equal(t, c, apiconf.FromNode(apiconf.MirrorOrigin(c, &nodev1.MirrorOrigin{})))
+	require.Equal(t, c, apiconf.FromNode(apiconf.ToNode(c, &nodev1.BackupTopic{})))
+	require.Equal(t, c, apiconf.FromNode(apiconf.ToNode(c, &nodev1.MirrorTopic{})))
+	require.Equal(t, c, apiconf.FromNode(apiconf.ToNode(c, &nodev1.MirrorOrigin{})))
 
 	require.Len(t, entry.AppendTopicConfig(nil, c), entry.TopicConfigSize)
 	for fields := record.TopicFields(1); fields <= record.KnownTopicFields; fields++ {
@@ -62,6 +62,19 @@ func TestEveryEncodingCarriesEachPropertyOfATopic(t *testing.T) {
 	r, err := export.NewReader(&backup)
 	require.NoError(t, err)
 	require.Equal(t, c, r.Header.Topics[0].Config)
+}
+
+func TestProtocol5HasTheSettingsAsFieldsOfTheirOwn(t *testing.T) {
+	c := record.TopicConfig{
+		RetainAge: 1, RetainSize: 2, KeepUnfinished: true, Keys: record.KeysNewest, TombstoneAge: 3, AppendOnly: true, Partitions: 4,
+		CompactionLag: 5, Compression: record.Zstd,
+	}
+	backup, topic, origin := apiconf.ToNode(c, &nodev1.BackupTopic{}), apiconf.ToNode(c, &nodev1.MirrorTopic{}), apiconf.ToNode(c, &nodev1.MirrorOrigin{})
+	backup.Settings, topic.Settings, origin.Settings = nil, nil, nil
+	for _, m := range []apiconf.NodeMessage{backup, topic, origin} {
+		require.Equal(t, c, apiconf.FromNode(m))
+	}
+	require.Zero(t, apiconf.FromNode((*nodev1.MirrorOrigin)(nil)))
 }
 
 func TestEveryEncodingCarriesEachPropertyOfAQueue(t *testing.T) {
@@ -92,6 +105,10 @@ func TestAPreviewCarriesEachPropertyAndSetsNone(t *testing.T) {
 	preview := apiconf.PreviewRequest(req)
 	require.Zero(t, apiconf.TopicFields(preview))
 	require.Equal(t, filled[record.TopicConfig](), apiconf.FromTopic(apiconf.Previewed(preview)))
+	require.Equal(t, filled[record.TopicConfig](), apiconf.FromTopic(apiconf.CreateRequest(req)))
+
+	zeros := &logv1.SetTopicRequest{RetainSeconds: new(uint64(0)), AppendOnly: new(false)}
+	require.Equal(t, record.SetsRetainAge|record.SetsAppendOnly, apiconf.TopicFields(apiconf.Previewed(apiconf.PreviewRequest(zeros))))
 }
 
 func requestFor(c record.TopicConfig, fields record.TopicFields) *logv1.SetTopicRequest {

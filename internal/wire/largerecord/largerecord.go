@@ -10,7 +10,7 @@
 //	read offset 7, with Allow(5 MiB)          ──►  Check passes
 //	                                          ◄──  the record
 //
-// Ordinary reads carry nothing extra. A released proxy does not know the detail, and passes the error on to its client.
+// Ordinary reads carry nothing extra.
 // The message therefore names the upgrade. In neither case is the record skipped.
 package largerecord
 

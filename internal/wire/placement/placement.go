@@ -25,19 +25,11 @@ func Append(all []*logv1.Placement, part int, locations []record.Location) []*lo
 	return all
 }
 
-// AppendEncoded adds placements to an encoded log.v1.ProduceBatchResponse.
-func AppendEncoded(response []byte, all []*logv1.Placement) []byte {
-	if len(all) == 0 {
-		return response
-	}
-	response, _ = proto.MarshalOptions{}.MarshalAppend(response, &logv1.ProduceBatchResponse{Placements: all}) // numbers always encode
-	return response
-}
-
 // AppendPartResponse appends the encoded log.v1.ProduceBatchResponse to a request with one part.
 func AppendPartResponse(out []byte, first record.Offset, locations []record.Location) []byte {
-	out = record.AppendProduceBatchResponse(out, []record.Offset{first})
-	return AppendEncoded(out, Append(nil, 0, locations))
+	resp := &logv1.ProduceBatchResponse{Offsets: []uint64{uint64(first)}, Placements: Append(nil, 0, locations)}
+	out, _ = proto.MarshalOptions{}.MarshalAppend(out, resp) // numbers always encode
+	return out
 }
 
 // Locations is the inverse of Append, for a part with count records.

@@ -8,7 +8,7 @@ import (
 
 // CheckView is Check for the node that has sent a view. It may pass a view that cannot tell, so call it for each one.
 //
-// v0.5.0 sends no number, and its cluster's format stands in for it. A node that is not ready may still be replaying entries
+// A node of protocol 5 sends no number, and its cluster's format stands in for it. A node that is not ready may still be replaying entries
 // from before the switch to that format.
 func CheckView(view *nodev1.ClusterView) error {
 	if view.GetProtocol() == 0 && !view.GetReady() {

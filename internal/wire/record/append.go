@@ -12,8 +12,6 @@ const (
 	appendEpoch         = 2
 	appendFirstSequence = 3
 	appendCount         = 4
-	appendRecords       = 5
-	appendRequestID     = 6
 	appendTraceparent   = 7
 	appendParts         = 8
 )
@@ -31,10 +29,8 @@ type AppendRequest struct {
 	Epoch         uint32
 	FirstSequence uint64
 	Count         uint32
-	Key           Key    // the hash of the only record's request id; zero: it has none
 	Traceparent   []byte // the span that the batch belongs to; empty: it is not traced
-	Records       []byte // Count times {uvarint length, record}
-	Parts         []Part // in place of Key and Records; Count is the sum of their counts
+	Parts         []Part // Count is the sum of their counts
 }
 
 // InvalidError reports an invalid field of a message. No retry makes it valid.
@@ -42,15 +38,8 @@ type InvalidError struct{ Field, Why string }
 
 func (e *InvalidError) Error() string { return e.Field + ": " + e.Why }
 
-// Head encodes everything in r that precedes the bytes of its records. It ignores r.Records: size is the number of
-// record bytes that the sender writes after the head. So the sender does not have to copy the records.
-func (r *AppendRequest) Head(size int) []byte {
-	b := protowire.AppendTag(r.HeadOfParts(), appendRecords, protowire.BytesType)
-	return protowire.AppendVarint(b, uint64(size))
-}
-
 // HeadOfParts encodes everything in r that precedes its parts. It ignores r.Parts: the sender adds them with
-// AppendPartHead. Such a request has no "records" field, so a node without topics refuses it.
+// AppendPartHead.
 func (r *AppendRequest) HeadOfParts() []byte {
 	b := make([]byte, 0, 80+len(r.Traceparent))
 	b = protowire.AppendTag(b, appendProducer, protowire.BytesType)
@@ -61,10 +50,6 @@ func (r *AppendRequest) HeadOfParts() []byte {
 	b = protowire.AppendVarint(b, r.FirstSequence)
 	b = protowire.AppendTag(b, appendCount, protowire.VarintType)
 	b = protowire.AppendVarint(b, uint64(r.Count))
-	if r.Key != (Key{}) {
-		b = protowire.AppendTag(b, appendRequestID, protowire.BytesType)
-		b = protowire.AppendBytes(b, r.Key[:])
-	}
 	if len(r.Traceparent) > 0 {
 		b = protowire.AppendTag(b, appendTraceparent, protowire.BytesType)
 		b = protowire.AppendBytes(b, r.Traceparent)
@@ -80,7 +65,7 @@ func ParseAppend(b []byte) (r AppendRequest, err error) {
 		f := firstField(b)
 		want := f.typ
 		switch f.num {
-		case appendProducer, appendRecords, appendRequestID, appendTraceparent, appendParts:
+		case appendProducer, appendTraceparent, appendParts:
 			want = protowire.BytesType
 		case appendEpoch, appendFirstSequence, appendCount:
 			want = protowire.VarintType
@@ -98,10 +83,6 @@ func ParseAppend(b []byte) (r AppendRequest, err error) {
 			r.FirstSequence, _ = protowire.ConsumeVarint(value)
 		case appendCount:
 			r.Count, err = asUint32(value, "count")
-		case appendRecords:
-			r.Records, _ = protowire.ConsumeBytes(value)
-		case appendRequestID:
-			r.Key, err = id16(value, "request_key")
 		case appendParts:
 			err = r.addPart(value)
 		case appendTraceparent:
@@ -118,14 +99,10 @@ func ParseAppend(b []byte) (r AppendRequest, err error) {
 	switch {
 	case r.Count == 0:
 		return r, &InvalidError{"count", "a batch must have at least one record"}
-	case r.Key != Key{} && r.Count != 1:
-		return r, &InvalidError{"request_key", fmt.Sprintf("a batch with a request key must have one record, not %d", r.Count)}
 	case r.FirstSequence+uint64(r.Count) < r.FirstSequence:
 		return r, &InvalidError{"first_sequence", "the sequence overflows"}
-	case len(r.Parts) > 0:
-		return r, r.checkParts()
 	}
-	return r, nil
+	return r, r.checkParts()
 }
 
 // id16 returns the id in the value of a bytes field. A valid id is absent, empty, or 16 bytes that are not all zero.

@@ -72,17 +72,7 @@ func appendOffsetField(b []byte, num protowire.Number, offset Offset) []byte {
 	return protowire.AppendVarint(protowire.AppendTag(b, num, protowire.VarintType), uint64(offset))
 }
 
-// AddToFetch adds s to the pieces of a node.v1.FetchResponse.
-func (s CleanState) AddToFetch(pieces [][]byte) [][]byte {
-	if !s.HasKeys {
-		return pieces
-	}
-	fields := appendOffsetField(nil, fetchClean, s.Clean)
-	fields = appendOffsetField(fields, fetchHorizon, s.Horizon)
-	return append(pieces, appendNumber(fields, fetchDecidedAt, uint64(s.DecidedAt)))
-}
-
-// CleanStateOf returns what AddToFetch has added to a response.
+// CleanStateOf returns the state that an encoded node.v1.FetchResponse reports.
 func CleanStateOf(resp []byte) CleanState {
 	clean, ok := lastVarint(resp, fetchClean)
 	if !ok {

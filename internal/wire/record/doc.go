@@ -19,6 +19,4 @@
 //
 // Nodes and proxies of different versions work together, so nothing here changes its
 // meaning. The package does no I/O, and knows neither gRPC nor the log.
-//
-// Its API is not stable for importers outside this repository.
 package record

@@ -3,6 +3,7 @@ package record
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"google.golang.org/protobuf/encoding/protowire"
 )
@@ -11,9 +12,6 @@ import (
 const (
 	fetchBatches   = 1
 	fetchNext      = 2 // named "visible" in the .proto file
-	fetchLowest    = 3
-	fetchCluster   = 4
-	fetchTopicID   = 5
 	fetchClean     = 6
 	fetchHorizon   = 7
 	fetchDecidedAt = 11
@@ -28,21 +26,10 @@ const (
 // ErrMalformedFetch is the error for a node.v1.FetchResponse that does not parse.
 var ErrMalformedFetch = errors.New("malformed response from a node")
 
-// FetchResponse encodes a node.v1.FetchResponse, in pieces. The records are not copied:
-// they are pieces of their own. cluster is the cluster's uuid for a backup, and otherwise empty.
-func FetchResponse(batches []Batch, next Position, lowest Offset, cluster string) [][]byte {
-	return fetchResponse(batches, next, fetchLowest, uint64(lowest), cluster)
-}
-
-// TopicFetchResponse is FetchResponse for FetchTopic and FetchTopicStream, which return the topic's id in
-// place of its lowest offset.
-func TopicFetchResponse(batches []Batch, next Position, topicID uint64, cluster string) [][]byte {
-	return fetchResponse(batches, next, fetchTopicID, topicID, cluster)
-}
-
-// fetchResponse encodes a FetchResponse with one extra varint field: the lowest offset or the topic's id.
-func fetchResponse(batches []Batch, next Position, field protowire.Number, value uint64, cluster string) [][]byte {
-	out := make([][]byte, 0, 2*len(batches)+1)
+// AppendFetched appends batches to the pieces of an encoded node.v1.FetchResponse. The records are not copied: they are pieces
+// of their own. A response may have thousands of batches, so their heads are encoded by hand too.
+func AppendFetched(out [][]byte, batches []Batch) [][]byte {
+	out = slices.Grow(out, 2*len(batches)+1)
 	var scratch [64]byte
 	for _, b := range batches {
 		inner := protowire.AppendTag(scratch[:0], batchFirst, protowire.VarintType)
@@ -61,15 +48,7 @@ func fetchResponse(batches []Batch, next Position, field protowire.Number, value
 		head = protowire.AppendVarint(head, uint64(len(inner)+len(b.Records)))
 		out = append(out, append(head, inner...), b.Records)
 	}
-	tail := protowire.AppendTag(nil, fetchNext, protowire.VarintType)
-	tail = protowire.AppendVarint(tail, uint64(next))
-	tail = protowire.AppendTag(tail, field, protowire.VarintType)
-	tail = protowire.AppendVarint(tail, value)
-	if cluster != "" {
-		tail = protowire.AppendTag(tail, fetchCluster, protowire.BytesType)
-		tail = protowire.AppendString(tail, cluster)
-	}
-	return append(out, tail)
+	return out
 }
 
 // EachBatch calls fn for each batch of an encoded FetchResponse, in order, and returns ErrMalformedFetch or the first error of

@@ -18,9 +18,9 @@ import (
 // The hand-written decoder accepts fewer inputs than protobuf does, and decodes those in the same way.
 func FuzzAppendRequest(f *testing.F) {
 	for _, r := range []*nodev1.AppendRequest{
-		{Count: 1, Records: []byte{1, 'a'}},
-		{ProducerId: make([]byte, 16), Epoch: 3, FirstSequence: 4, Count: 2, Records: []byte{0, 0}, RequestKey: nil},
-		{ProducerId: []byte("0123456789abcdef"), Count: 1, Records: []byte{0}, RequestKey: []byte("fedcba9876543210")},
+		{Count: 1, Parts: []*nodev1.Part{{Topic: "t", Count: 1, Records: []byte{1, 'a'}}}},
+		{ProducerId: make([]byte, 16), Epoch: 3, FirstSequence: 4, Count: 2},
+		{ProducerId: []byte("0123456789abcdef"), Count: 1, Parts: []*nodev1.Part{{Topic: "t", Count: 1, RequestKey: []byte("fedcba9876543210")}}},
 	} {
 		b, err := proto.Marshal(r)
 		require.NoError(f, err)
@@ -42,8 +42,7 @@ func FuzzAppendRequest(f *testing.F) {
 			return have[:]
 		}
 		require.Equal(t, append([]byte{}, m.GetProducerId()...), append([]byte{}, id(r.Producer)...))
-		require.Equal(t, append([]byte{}, m.GetRequestKey()...), append([]byte{}, id(r.Key)...))
-		require.Equal(t, append([]byte{}, m.GetRecords()...), append([]byte{}, r.Records...))
+		require.Len(t, r.Parts, len(m.GetParts()))
 		require.Equal(t, []any{m.GetEpoch(), m.GetFirstSequence(), m.GetCount()}, []any{r.Epoch, r.FirstSequence, r.Count})
 	})
 }
@@ -125,10 +124,9 @@ func FuzzStoredBatch(f *testing.F) {
 
 // The hand-written decoder reads a node's response as protobuf does.
 func FuzzFetchResponse(f *testing.F) {
-	f.Add(record.CleanState{HasKeys: true, Clean: 300, Horizon: 7}.AddToFetch(nil)[0])
 	b, err := proto.Marshal(&nodev1.FetchResponse{
 		Batches: []*nodev1.Batch{{FirstOffset: 3, Count: 2, Records: []byte{1, 'a', 0}}, {FirstOffset: 5, Count: 1, Records: []byte{0}, Position: proto.Uint64(0)}},
-		Visible: 9, Lowest: 1, TopicId: 7,
+		Visible: 9, TopicId: 7, CleanOffset: proto.Uint64(300), Horizon: 7,
 	})
 	require.NoError(f, err)
 	f.Add(b)
@@ -167,9 +165,7 @@ func FuzzFetchResponse(f *testing.F) {
 		}
 
 		var back nodev1.FetchResponse
-		require.NoError(t, proto.Unmarshal(bytes.Join(record.TopicFetchResponse(got, 1, m.GetTopicId(), ""), nil), &back))
-		require.Equal(t, m.GetTopicId(), back.GetTopicId())
-		require.NoError(t, proto.Unmarshal(bytes.Join(record.FetchResponse(got, record.Position(m.GetVisible()), record.Offset(m.GetLowest()), "c"), nil), &back))
+		require.NoError(t, proto.Unmarshal(bytes.Join(record.AppendFetched(nil, got), nil), &back))
 		require.Len(t, back.GetBatches(), len(got))
 		for i, w := range back.GetBatches() {
 			position := m.GetBatches()[i].Position
@@ -180,6 +176,5 @@ func FuzzFetchResponse(f *testing.F) {
 				FirstOffset: uint64(got[i].First), Count: got[i].Count, Records: got[i].Records, Timestamp: got[i].Timestamp, Position: position,
 			}, w))
 		}
-		require.Equal(t, []any{m.GetVisible(), m.GetLowest(), "c"}, []any{back.GetVisible(), back.GetLowest(), back.GetClusterId()})
 	})
 }

@@ -82,18 +82,6 @@ func WithoutAnyHeader(rec []byte) []byte {
 	return out
 }
 
-// HasTombstoneHeaders reports whether a tombstone among the records of a batch has headers.
-func HasTombstoneHeaders(records []byte) bool {
-	for len(records) > 0 {
-		var rec []byte
-		rec, records, _ = Cut(records)
-		if IsTombstone(rec) && bytesField(rec, fieldHeaders) != nil {
-			return true
-		}
-	}
-	return false
-}
-
 // IsTombstone reports whether a stored record deletes its key.
 func IsTombstone(rec []byte) bool { return bytes.HasPrefix(rec, []byte(tombstonePrefix)) }
 

@@ -14,10 +14,8 @@ const (
 	// MetadataLogTopic is the topic that the server's service Log writes. Servers send it in the header of ProduceBatchStream.
 	MetadataLogTopic = "logd-log-topic"
 	// MetadataStreamWaits is "true" in the header of ProduceBatchStream if the server slows its streams down while they
-	// have too much in flight. A node without it may end them with OVERLOADED instead.
+	// have too much in flight. The clients of protocol 5 read it.
 	MetadataStreamWaits = "logd-stream-waits"
-	// MetadataDirect is "true" in the header of a node's response to Keys.GetMany if no proxy has passed the call on.
-	MetadataDirect = "logd-direct"
 
 	// MetadataPrincipal is the principal on whose behalf a proxy calls, percent-encoded. Nodes trust this value only
 	// from proxies, so a proxy never forwards what a client sends under this name.
@@ -30,6 +28,7 @@ const (
 	// Nodes send it to proxies in the header of an Append stream.
 	MetadataMaxRecordSize = "logd-max-record-size"
 	// MetadataLargeBatches in that header says that the node delays the stream during a backlog, so its batches may grow.
+	// The proxies of protocol 5 need it.
 	MetadataLargeBatches = "logd-large-batches"
 	// MetadataSentAt marks an Append stream whose first batch begins an epoch and may be in the log already. It
 	// is a position that the log had reached before the proxy first sent that batch.
@@ -37,7 +36,7 @@ const (
 	// MetadataLocations marks an Append stream whose proxy reads the partition and offset of each record from the responses.
 	MetadataLocations = "logd-locations"
 	// MetadataSizeLimit is the largest response to a Receive for which a proxy has memory, in bytes. The leader refuses
-	// with ResourceExhausted instead of leasing more. Older nodes ignore it.
+	// with ResourceExhausted instead of leasing more.
 	MetadataSizeLimit = "logd-size-limit"
 
 	// MetadataPushback is gRPC's name for the milliseconds after which a refused client may

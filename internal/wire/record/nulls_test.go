@@ -35,7 +35,6 @@ func FuzzMakeTombstones(f *testing.F) {
 		p := record.Part{Count: 2, Records: append([]byte{0}, stored...)} // behind an empty record
 		p.MakeTombstones()
 		require.Equal(t, deletes, p.NeedsKeys())
-		require.Equal(t, deletes && len(given.Headers) > 0, record.HasTombstoneHeaders(p.Records))
 		require.False(t, record.NullsIn(p.Records).HasDeletion)
 		if !deletes {
 			require.True(t, bytes.Equal(stored, p.Records[1:]))

@@ -153,11 +153,8 @@ func (r *AppendRequest) addPart(value []byte) error {
 	return nil
 }
 
-// checkParts returns an *InvalidError unless the other fields of r agree with its parts.
+// checkParts returns an *InvalidError unless the count of r agrees with its parts.
 func (r *AppendRequest) checkParts() error {
-	if len(r.Records) > 0 || r.Key != (Key{}) {
-		return &InvalidError{"parts", "a batch with parts must put its records and request keys in the parts"}
-	}
 	var sum uint64
 	for i := range r.Parts {
 		sum += uint64(r.Parts[i].Count)

@@ -54,7 +54,6 @@ func FuzzParts(f *testing.F) {
 		}
 		require.NoError(t, proto.Unmarshal(again, &got))
 		require.True(t, slices.EqualFunc(want.Parts, got.Parts, func(a, b *nodev1.Part) bool { return proto.Equal(a, b) }))
-		require.Empty(t, got.Records)
 	})
 }
 
@@ -74,8 +73,6 @@ func TestInvalidParts(t *testing.T) {
 	good, key := &nodev1.Part{Topic: "t", Count: 1}, bytes.Repeat([]byte{1}, 16)
 	for r, field := range map[*nodev1.AppendRequest]string{
 		{Count: 65, Parts: slices.Repeat(parts{good}, 65)}:                                    "parts",
-		{Count: 1, Parts: parts{good}, Records: []byte{0}}:                                    "parts",
-		{Count: 1, Parts: parts{good}, RequestKey: key}:                                       "parts",
 		{Count: 1, Parts: parts{good, good, {Topic: "t", Count: math.MaxUint32}}}:             "count",
 		{Count: 1, Parts: parts{{Count: 1}}}:                                                  "parts[0].topic",
 		{Count: 1, Parts: parts{{Topic: "a/b", Count: 1}}}:                                    "parts[0].topic",

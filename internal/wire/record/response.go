@@ -9,7 +9,6 @@ import (
 
 const (
 	produceResponseOffset  = 1
-	batchResponseOffsets   = 1
 	consumeResponseRecord  = 2
 	consumeResponseDone    = 3
 	consumeResponseSkipped = 4
@@ -40,21 +39,7 @@ func AppendProduceResponse(b []byte, offset Offset) []byte {
 	return protowire.AppendVarint(b, uint64(offset))
 }
 
-// AppendProduceBatchResponse appends a log.v1.ProduceBatchResponse to b.
-func AppendProduceBatchResponse(b []byte, offsets []Offset) []byte {
-	size := 0
-	for _, o := range offsets {
-		size += protowire.SizeVarint(uint64(o))
-	}
-	b = protowire.AppendTag(b, batchResponseOffsets, protowire.BytesType)
-	b = protowire.AppendVarint(b, uint64(size))
-	for _, o := range offsets {
-		b = protowire.AppendVarint(b, uint64(o))
-	}
-	return b
-}
-
-// AppendDuplicate adds the field "duplicate" to a log.v1.ProduceResponse, ProduceBatchResponse or DeleteKeyResponse.
+// AppendDuplicate adds the field "duplicate" to a log.v1.ProduceResponse or DeleteKeyResponse.
 func AppendDuplicate(b []byte, isDuplicate bool) []byte {
 	if !isDuplicate {
 		return b

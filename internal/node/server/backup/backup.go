@@ -26,9 +26,6 @@ import (
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
-// maxPlanBytes is the largest message that callers of PlanBackup accept.
-const maxPlanBytes = 4 << 20
-
 // Service serves backups from this node's copy of the log.
 type Service struct {
 	Catalog  *catalog.Catalog
@@ -40,11 +37,6 @@ type Service struct {
 }
 
 type planWriter = pages.Writer[nodev1.BackupPlan]
-
-// PlanBackup returns a plan in one message.
-func (s *Service) PlanBackup(ctx context.Context, req *nodev1.PlanBackupRequest) (*nodev1.BackupPlan, error) {
-	return call.OnePage("logd backup", maxPlanBytes, func(w *planWriter) error { return s.plan(ctx, req, w) })
-}
 
 // PlanBackupPages streams a plan.
 func (s *Service) PlanBackupPages(req *nodev1.PlanBackupRequest, stream grpc.ServerStream) error {
@@ -204,7 +196,7 @@ func findTopic(sorted []catalog.Topic, name string) (int, bool) {
 }
 
 func backupTopic(t *catalog.Topic, first record.Offset) *nodev1.BackupTopic {
-	return apiconf.BackupTopic(t.Config, &nodev1.BackupTopic{
+	return apiconf.ToNode(t.Config, &nodev1.BackupTopic{
 		Name: t.Name, Id: t.ID, First: uint64(first), Next: uint64(t.Next), AppendOnlyFrom: uint64(t.AppendOnlyFrom),
 		KafkaSettings: string(t.KafkaSettings), HasTransactions: t.Transactions.IsUsed,
 	})

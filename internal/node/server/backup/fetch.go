@@ -150,7 +150,7 @@ func (b *backupStream) add(page *nodev1.FetchBackupRequest) error {
 		}
 		b.missing[want.GetId()] = &nodev1.BackupTopic{
 			Name: want.GetName(), First: want.GetFirst(), Next: want.GetNext(), Floor: want.GetFloor(),
-			Keys: want.GetKeys(), Horizon: want.GetHorizon(), Through: want.GetThrough(),
+			Settings: &nodev1.TopicSettings{Keys: uint32(apiconf.FromNode(want).Keys)}, Horizon: want.GetHorizon(), Through: want.GetThrough(),
 		}
 		b.largestPlanned = max(b.largestPlanned, int(min(want.GetLargestPart(), record.MaxLargePart)))
 		b.largestStored = max(b.largestStored, b.largestPlanned, int(t.LargestPart))
@@ -334,7 +334,7 @@ func (b *backupStream) addLastHoles(resp *nodev1.FetchBackupResponse) error {
 func (b *backupStream) passGap(resp *nodev1.FetchBackupResponse, id, to uint64, timestamp int64) error {
 	t := b.missing[id]
 	switch floor := min(to, t.GetFloor()); {
-	case t.GetKeys() != 0 && (!b.lacksHold() || b.isCompactedWithinPlan(id)):
+	case t.GetSettings().GetKeys() != 0 && (!b.lacksHold() || b.isCompactedWithinPlan(id)):
 		// A hole is safe only if the backup has the record that replaced it. Otherwise a restore would lose the key.
 		b.addRange(resp, id, pack.Hole(record.Offset(t.GetFirst()), record.Offset(to), 0, timestamp))
 	case t.GetFirst() < floor && floor < t.GetNext():

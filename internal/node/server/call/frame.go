@@ -65,6 +65,12 @@ func (f *Frame) Decode(m proto.Message) error {
 	return nil
 }
 
+// AppendMessage appends the fields of m to an encoded message. m must have no strings, since only those can fail to encode.
+func AppendMessage(to []byte, m proto.Message) []byte {
+	to, _ = proto.MarshalOptions{}.MarshalAppend(to, m)
+	return to
+}
+
 // Codec is gRPC's proto codec that also knows frames.
 type Codec struct{}
 

@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"bytes"
 	"context"
 	"hash/crc32"
 	"io"
@@ -22,8 +21,6 @@ const (
 	// maxExtracts is how many peers are served entries or a checkpoint at a time:
 	// each may hold a message of entries, or a small checkpoint, in memory.
 	maxExtracts = 4
-	// maxFetchedState bounds the state in a FetchCheckpoint response. Only older nodes make that call.
-	maxFetchedState = 4 << 20
 	// statePieceBytes bounds the state in one StreamCheckpoint message.
 	statePieceBytes = 256 << 10
 )
@@ -92,61 +89,37 @@ func (r *Repairs) FetchEntries(req *nodev1.FetchEntriesRequest, stream grpc.Serv
 	})
 }
 
-// FetchCheckpoint returns the newest checkpoint at or below an entry. Its index is 0 if there is none.
-func (r *Repairs) FetchCheckpoint(_ context.Context, req *nodev1.FetchCheckpointRequest) (resp *nodev1.FetchCheckpointResponse, err error) {
-	err = r.withCheckpoint(req, func(head *nodev1.FetchCheckpointResponse, state io.Reader) (err error) {
-		resp = head
-		resp.State, err = io.ReadAll(io.LimitReader(state, maxFetchedState+1))
-		if len(resp.GetState()) > maxFetchedState {
-			// The peer would otherwise get a truncated state as if it were whole.
-			return apierr.Invalid{Field: "max_index", Why: "the checkpoint exceeds this call's limit of 4 MiB; use StreamCheckpoint"}
-		}
-		return err
-	})
-	if err != nil {
-		return nil, err
-	}
-	return resp, nil
-}
-
-// StreamCheckpoint is FetchCheckpoint for a state of any size.
+// StreamCheckpoint sends the newest checkpoint at or below an entry. Its index is 0 if there is none.
 func (r *Repairs) StreamCheckpoint(req *nodev1.FetchCheckpointRequest, stream grpc.ServerStream) error {
 	return r.streams.ServeRead(stream, func(ctx context.Context, snd *call.Sender) error {
-		return r.withCheckpoint(req, func(resp *nodev1.FetchCheckpointResponse, state io.Reader) error {
-			for ctx.Err() == nil {
-				if err := snd.Send(resp); err != nil {
-					return err
-				}
-				piece, err := io.ReadAll(io.LimitReader(state, statePieceBytes))
-				if err != nil || len(piece) == 0 {
-					return err
-				}
-				resp = &nodev1.FetchCheckpointResponse{State: piece}
+		release, err := r.acquireExtractSlot()
+		if err != nil {
+			return err
+		}
+		defer release()
+		c, err := r.store.NewestCheckpoint(req.GetMaxIndex())
+		if err != nil {
+			return err
+		}
+		if c.Index == 0 {
+			return snd.Send(&nodev1.FetchCheckpointResponse{})
+		}
+		defer c.State.Close()
+		resp := &nodev1.FetchCheckpointResponse{
+			Index: c.Index, Term: c.Term, NextOffset: uint64(c.Next), LogBytes: c.Bytes, Configuration: c.Config, ConfigurationIndex: c.ConfigIndex,
+		}
+		for ctx.Err() == nil {
+			if err := snd.Send(resp); err != nil {
+				return err
 			}
-			return context.Cause(ctx)
-		})
+			piece, err := io.ReadAll(io.LimitReader(c.State, statePieceBytes))
+			if err != nil || len(piece) == 0 {
+				return err
+			}
+			resp = &nodev1.FetchCheckpointResponse{State: piece}
+		}
+		return context.Cause(ctx)
 	})
-}
-
-// withCheckpoint passes the requested checkpoint to the callback, as a response without a state, and the state.
-func (r *Repairs) withCheckpoint(req *nodev1.FetchCheckpointRequest, use func(*nodev1.FetchCheckpointResponse, io.Reader) error) error {
-	release, err := r.acquireExtractSlot()
-	if err != nil {
-		return err
-	}
-	defer release()
-	c, err := r.store.NewestCheckpoint(req.GetMaxIndex())
-	if err != nil {
-		return err
-	}
-	if c.Index == 0 {
-		return use(&nodev1.FetchCheckpointResponse{}, bytes.NewReader(nil))
-	}
-	defer c.State.Close()
-	return use(&nodev1.FetchCheckpointResponse{
-		Index: c.Index, Term: c.Term, NextOffset: uint64(c.Next), LogBytes: c.Bytes,
-		Configuration: c.Config, ConfigurationIndex: c.ConfigIndex,
-	}, c.State)
 }
 
 // acquireExtractSlot takes one of the maxExtracts slots for peers under repair. The returned function frees the slot.

@@ -20,28 +20,18 @@ import (
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
-// maxDescriptionBytes is the largest message that callers of Describe accept.
-const maxDescriptionBytes = 16 << 20
-
 type descriptionWriter = pages.Writer[nodev1.Description]
-
-// Describe returns a description in one message.
-func (s *Service) Describe(ctx context.Context, req *nodev1.DescribeRequest) (*nodev1.Description, error) {
-	return call.OnePage("logd mirror", maxDescriptionBytes, func(w *descriptionWriter) error {
-		return s.describe(ctx, req, pages.None[nodev1.DescribeRequest], w)
-	})
-}
 
 // DescribePages streams a description.
 func (s *Service) DescribePages(req *nodev1.DescribeRequest, rest pages.Source[nodev1.DescribeRequest], stream grpc.ServerStream) error {
 	return s.Streams.ServeRead(stream, func(ctx context.Context, snd *call.Sender) error {
-		return call.SendPages(snd, req.GetPageBytes(), func(w *descriptionWriter) error { return s.describe(ctx, req, rest, w) })
+		return call.SendPages(snd, req.GetPageBytes(), func(w *descriptionWriter) error { return s.Describe(ctx, req, rest, w) })
 	})
 }
 
-// describe writes, on the leader, the links and the topics that match. Without patterns, its cost does not
+// Describe writes, on the leader, the links and the topics that match. Without patterns, its cost does not
 // depend on the number of topics.
-func (s *Service) describe(ctx context.Context, req *nodev1.DescribeRequest, rest pages.Source[nodev1.DescribeRequest], w *descriptionWriter) error {
+func (s *Service) Describe(ctx context.Context, req *nodev1.DescribeRequest, rest pages.Source[nodev1.DescribeRequest], w *descriptionWriter) error {
 	patterns := entry.Patterns(req.GetPatterns())
 	if err := cmp.Or(checkMirror(req.GetFormat()), patterns.Check()); err != nil {
 		return err
@@ -137,7 +127,7 @@ func (s *snapshot) consumersOf(t *catalog.Topic) []*machine.Consumer {
 
 // settingsOf returns what a mirror needs to make a copy of t.
 func settingsOf(t *catalog.Topic) *nodev1.MirrorTopic {
-	return apiconf.MirrorTopic(t.Config, &nodev1.MirrorTopic{
+	return apiconf.ToNode(t.Config, &nodev1.MirrorTopic{
 		Name: t.Name, Id: t.ID, AppendOnlyFrom: uint64(t.AppendOnlyFrom), KafkaSettings: string(t.KafkaSettings), LargestPart: t.LargestPart,
 		HasTransactions: t.Transactions.IsUsed,
 	})
@@ -225,7 +215,7 @@ func (s *Service) describeTopic(t catalog.Topic, req *nodev1.DescribeRequest, li
 		if !o.Promoted {
 			o.Until = t.Next
 		}
-		d.Origin = apiconf.MirrorOrigin(o.Config, &nodev1.MirrorOrigin{
+		d.Origin = apiconf.ToNode(o.Config, &nodev1.MirrorOrigin{
 			ClusterId: links[o.Link].Peer, TopicId: o.ID, Seen: uint64(max(o.Seen, o.Until)), Copied: uint64(o.Until), Promoted: o.Promoted,
 			FirstEnd: uint64(o.FirstEnd), Lowest: uint64(o.Lowest), Clean: uint64(o.Clean), Through: uint64(o.Through),
 		})

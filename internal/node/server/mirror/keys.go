@@ -43,7 +43,7 @@ func (r *mirrorStream) checkCompaction(resp *nodev1.ReadResponse, t *catalog.Top
 	return nil
 }
 
-// checkKeptNulls refuses a mirror or a target in format 5, if the copy of t would delete keys.
+// checkKeptNulls refuses a mirror of protocol 5 or a target in format 5, if the copy of t would delete keys.
 func (s *Service) checkKeptNulls(t *catalog.Topic, format uint32) error {
 	if format >= entry.Format6 || s.Catalog.KeysOf(t.ID).Nulls.Kept.To == 0 {
 		return nil

@@ -10,12 +10,12 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/logd-io/logd/internal/node/server/call"
 	"github.com/logd-io/logd/internal/replica"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
+	"github.com/logd-io/logd/internal/wire/protocol"
 	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/internal/wire/recorderr"
 )
@@ -31,7 +31,7 @@ const (
 	maxAppendDelay = time.Second
 )
 
-// Append handles Node.Append and Node.AppendKeys.
+// Append handles Node.Append.
 func (s *Service) Append(stream grpc.ServerStream) error { return s.serveAppend(stream, false) }
 
 // serveAppend serves a proxy's stream of batches. Their principal hash is fixed when the stream opens.
@@ -39,7 +39,9 @@ func (s *Service) serveAppend(stream grpc.ServerStream, isKafka bool) error {
 	by := call.CallerOf(stream.Context())
 	principalHash := by.PrincipalHash()
 	sentAt := sentAtOf(stream.Context())
-	readsLocations := len(metadata.ValueFromIncomingContext(stream.Context(), record.MetadataLocations)) > 0
+	if len(metadata.ValueFromIncomingContext(stream.Context(), record.MetadataLocations)) == 0 {
+		return protocol.TooOld("this proxy") // it would report wrong offsets for a topic with several partitions
+	}
 	if err := stream.SetHeader(metadata.Pairs(record.MetadataMaxRecordSize, strconv.Itoa(s.MaxRecordBytes), record.MetadataLargeBatches, "true")); err != nil {
 		return err
 	}
@@ -48,7 +50,6 @@ func (s *Service) serveAppend(stream grpc.ServerStream, isKafka bool) error {
 			w, err := s.parseAppend(ctx, by, in, isKafka)
 			w.batch.Principal = by.Principal
 			w.batch.PrincipalHash = principalHash
-			w.batch.ReadsLocations = readsLocations
 			w.batch.SentAt = sentAt
 			sentAt = nil // it describes only the stream's first batch
 			if err == nil && w.batch.SentAt != nil && !s.Replica.View().IsLeader {
@@ -90,11 +91,7 @@ func (s *Service) parseAppend(ctx context.Context, by call.Caller, in []byte, is
 	if err := checkMethod(r.Parts, isKafka); err != nil {
 		return w, err
 	}
-	if len(r.Parts) > 0 {
-		w, err = s.prepareJobs(ctx, by, r.Parts)
-	} else {
-		w, err = s.legacyAppend(by, &r)
-	}
+	w, err = s.prepareJobs(ctx, by, r.Parts)
 	w.batch.Producer = r.Producer
 	w.batch.Epoch = r.Epoch
 	w.batch.FirstSeq = r.FirstSequence
@@ -103,63 +100,43 @@ func (s *Service) parseAppend(ctx context.Context, by call.Caller, in []byte, is
 }
 
 func (s *Service) submitAppend(w write) (submission, error) {
-	b, err := s.submit(w, traceAppend(s.Tracer, w.traceparent, &w.batch))
-	return b, legacyAppendError(err)
+	return s.submit(w, traceAppend(s.Tracer, w.traceparent, &w.batch))
 }
 
 // appendResponse appends a node.v1.AppendResponse to out.
 func (s *Service) appendResponse(out []byte, b submission, r replica.Result) ([]byte, error) {
-	out = appendVarintField(out, 1, b.seq)
-	out = appendVarintField(out, 2, uint64(r.FirstOffset))
-	out = appendVarintField(out, 3, uint64(b.count))
-	out = appendVarintField(out, 4, protowire.EncodeBool(r.Duplicate))
-	if b.legacy {
-		return finishLegacyResponse(out, b.count, r), nil
+	resp := &nodev1.AppendResponse{
+		FirstSequence: b.seq, FirstOffset: uint64(r.FirstOffset), Count: b.count, Duplicate: r.Duplicate, Position: uint64(r.Position),
+		Parts: make([]*nodev1.PartResult, len(r.Parts)),
 	}
-	out = appendVarintField(out, 5, uint64(r.Position))
+	results := make([]nodev1.PartResult, len(r.Parts)) // one allocation for all
 	for i, p := range r.Parts {
-		part := appendVarintField(make([]byte, 0, 16), 1, uint64(p.Offset))
-		if p.Err != nil {
-			refusal := status.Convert(s.Errors.Status(nodev1.Node_Append_FullMethodName, p.Err)).Proto()
-			refusal.Message = strings.ToValidUTF8(refusal.Message, "?") // a principal's name may be any bytes
-			encoded, err := proto.Marshal(refusal)
-			if err != nil {
-				// The batch is committed, so the error must not look like a refusal of its other parts.
-				return nil, call.OutcomeError(err)
-			}
-			part = appendBytesField(nil, 2, encoded)
-		} else {
-			part = appendVarintField(part, 3, s.topicIDOf(b.parts[i].Topic, p))
-			part = appendVarintField(part, 4, protowire.EncodeBool(p.IsKnownByID()))
-			part = appendLocations(part, p.Locations)
-			part = appendVarintField(part, 7, uint64(s.appendTimeOf(b.parts[i].Topic, p)))
+		resp.Parts[i] = &results[i]
+		if err := s.describePart(&results[i], b.parts[i].Topic, p); err != nil {
+			// The batch is committed, so the error must not look like a refusal of its other parts.
+			return nil, call.OutcomeError(err)
 		}
-		out = appendBytesField(out, 6, part)
 	}
-	return out, nil
+	return call.AppendMessage(out, resp), nil
 }
 
-// appendLocations adds the fields partitions and offsets to a node.v1.PartResult.
-func appendLocations(part []byte, locations []record.Location) []byte {
-	if locations == nil {
-		return part
+// describePart puts the outcome of a part into result.
+func (s *Service) describePart(result *nodev1.PartResult, topic string, p replica.PartResult) (err error) {
+	if p.Err != nil {
+		refusal := status.Convert(s.Errors.Status(nodev1.Node_Append_FullMethodName, p.Err)).Proto()
+		refusal.Message = strings.ToValidUTF8(refusal.Message, "?") // a principal's name may be any bytes
+		result.Error, err = proto.Marshal(refusal)
+		return err
 	}
-	var partitions, offsets []byte
-	for _, at := range locations {
-		partitions = protowire.AppendVarint(partitions, uint64(at.Partition))
-		offsets = protowire.AppendVarint(offsets, uint64(at.Offset))
+	result.Offset = uint64(p.Offset)
+	result.TopicId = s.topicIDOf(topic, p)
+	result.Duplicate = p.IsKnownByID()
+	result.AppendTime = s.appendTimeOf(topic, p)
+	result.Partitions = make([]uint32, len(p.Locations))
+	result.Offsets = make([]uint64, len(p.Locations))
+	for i, at := range p.Locations {
+		result.Partitions[i] = at.Partition
+		result.Offsets[i] = uint64(at.Offset)
 	}
-	return appendBytesField(appendBytesField(part, 5, partitions), 6, offsets)
-}
-
-// appendVarintField appends a varint field, unless it is 0.
-func appendVarintField(b []byte, num protowire.Number, v uint64) []byte {
-	if v == 0 {
-		return b
-	}
-	return protowire.AppendVarint(protowire.AppendTag(b, num, protowire.VarintType), v)
-}
-
-func appendBytesField(b []byte, num protowire.Number, v []byte) []byte {
-	return protowire.AppendBytes(protowire.AppendTag(b, num, protowire.BytesType), v)
+	return nil
 }

@@ -25,6 +25,28 @@ const (
 // produceParser returns the write that a client's request asks for, if the client may do that.
 type produceParser func(by call.Caller, in []byte) (write, error)
 
+// ParseLogRecord parses a log.v1.ProduceRequest.
+func (s *Service) ParseLogRecord(_ call.Caller, in []byte) (write, error) {
+	rec, err := record.OfRequest(in)
+	if e, ok := errors.AsType[*record.StructureError](err); ok && e.Err == nil { // the record has the wrong wire type
+		return write{}, recorderr.Refusal("record", err)
+	}
+	if err != nil {
+		return write{}, recorderr.Refusal("", err)
+	}
+	return s.legacyRecord(rec)
+}
+
+// legacyRecord returns the legacy batch for a single record. The server's DESIGN.md says what such a batch is for.
+func (s *Service) legacyRecord(rec []byte) (write, error) {
+	now := s.Clock.Await().Stamp.UnixNano()
+	stored, err := record.Store(rec, s.MaxRecordBytes, now)
+	if err != nil {
+		return write{}, recorderr.Refusal("record", err)
+	}
+	return write{batch: replica.LegacyBatch(1, stored, now)}, nil
+}
+
 // ParseTopicRecord parses a TopicProduceRequest. A record for the topic "default" that has neither a condition nor a
 // done token stays a legacy batch.
 func (s *Service) ParseTopicRecord(by call.Caller, in []byte) (write, error) {
@@ -86,11 +108,13 @@ func (s *Service) Produce(parse produceParser) func(context.Context, *call.Frame
 		if err != nil {
 			return nil, err
 		}
-		out := appendProduceResponse(nil, r)
-		return call.Response(record.AppendDuplicate(out, r.Parts[0].IsKnownByID())), nil
+		p := r.Parts[0]
+		resp := &logv1.ProduceResponse{Offset: uint64(r.FirstOffset), Partition: placement.FirstPartition(p.Locations), Duplicate: p.IsKnownByID()}
+		return call.Response(call.AppendMessage(nil, resp)), nil
 	}
 }
 
+// appendProduceResponse runs for each record of a stream, so it allocates no message.
 func appendProduceResponse(out []byte, r replica.Result) []byte {
 	return record.AppendProducedPartition(record.AppendProduceResponse(out, r.FirstOffset), r.Parts[0].Locations)
 }
@@ -105,14 +129,12 @@ func (s *Service) ProduceBatch(ctx context.Context, req *call.Frame) (*call.Fram
 }
 
 func batchResponse(r replica.Result) *call.Frame {
-	offsets := make([]record.Offset, len(r.Parts))
-	var placements []*logv1.Placement
+	resp := &logv1.ProduceBatchResponse{Duplicate: r.Parts[0].IsKnownByID()}
 	for i, p := range r.Parts {
-		offsets[i] = p.Offset
-		placements = placement.Append(placements, i, p.Locations)
+		resp.Offsets = append(resp.Offsets, uint64(p.Offset))
+		resp.Placements = placement.Append(resp.Placements, i, p.Locations)
 	}
-	out := placement.AppendEncoded(record.AppendProduceBatchResponse(nil, offsets), placements)
-	return call.Response(record.AppendDuplicate(out, r.Parts[0].IsKnownByID()))
+	return call.Response(call.AppendMessage(nil, resp))
 }
 
 // commit appends what a unary call asks for, and waits for the outcome.

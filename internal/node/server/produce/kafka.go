@@ -33,9 +33,6 @@ func (s *Service) recordLimit(group []record.Part) int {
 
 // checkMethod refuses parts that do not belong on their method.
 func checkMethod(parts []record.Part, isKafka bool) error {
-	if isKafka && len(parts) == 0 {
-		return apierr.Invalid{Field: "parts", Why: "a batch must have at least one part"}
-	}
 	for at, group := range record.Groups(parts) {
 		if isMarked := group[0].Kafka != nil; isMarked != isKafka {
 			return apierr.Invalid{Field: fmt.Sprintf("parts[%d].kafka", at), Why: "each group must set it on AppendKafka, and none on another method"}

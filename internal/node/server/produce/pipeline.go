@@ -51,7 +51,6 @@ type submission struct {
 	seq     uint64 // the stream's sequence number for the batch
 	number  uint64 // among the batches of the stream, from 1
 	count   uint32
-	legacy  bool
 	parts   []record.Part
 	cost    int64 // bytes acquired from pipeline.byteBudget
 	pending PendingBatch

@@ -142,5 +142,5 @@ func (s *Service) submit(w write, t *batchTrace) (submission, error) {
 	if err != nil {
 		t.end(err)
 	}
-	return submission{seq: b.FirstSeq, count: b.Count, legacy: b.Legacy, parts: b.Parts, pending: p, trace: t}, err
+	return submission{seq: b.FirstSeq, count: b.Count, parts: b.Parts, pending: p, trace: t}, err
 }

@@ -4,14 +4,13 @@ import (
 	"context"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
-	"google.golang.org/grpc/status"
 
 	"github.com/logd-io/logd/internal/base/rpc/buffers"
 	"github.com/logd-io/logd/internal/node/server/call"
 	"github.com/logd-io/logd/internal/replica"
 	"github.com/logd-io/logd/internal/wire/placement"
+	"github.com/logd-io/logd/internal/wire/protocol"
 	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/internal/wire/recorderr"
 	"github.com/logd-io/logd/pkg/tlsconf"
@@ -25,8 +24,8 @@ func (s *Service) ProduceStream(parse produceParser) func(grpc.ServerStream) err
 // ProduceBatchStream handles Topics.ProduceBatchStream.
 func (s *Service) ProduceBatchStream(stream grpc.ServerStream) error {
 	if call.CallerOf(stream.Context()).Identity.Role == tlsconf.RoleProxy {
-		// An older proxy passes unknown methods through. It would hide no failover, and advance no session.
-		return status.Error(codes.Unimplemented, "the proxy lacks ProduceBatchStream; upgrade it, or use ProduceStream")
+		// A proxy that passes this method through would hide no failover, and advance no session.
+		return protocol.TooOld("this proxy")
 	}
 	if err := stream.SetHeader(metadata.Pairs(record.MetadataLogTopic, record.DefaultTopic, record.MetadataStreamWaits, "true")); err != nil {
 		return err
@@ -45,13 +44,26 @@ func (s *Service) parseTopicRecords(by call.Caller, in []byte) (write, error) {
 		return write{}, recorderr.Refusal("", err)
 	}
 	if part.Topic == record.DefaultTopic && !part.Conditional {
-		return s.legacyAppend(by, &record.AppendRequest{Count: part.Count, Records: part.Records})
+		return s.legacyRecords(by, &part)
 	}
 	w := s.prepareParts(by, []record.Part{part})
 	w.batch.Principal = by.Principal
 	_, findErr := s.Catalog.Find(w.batch.Parts[0].Topic)
 	w.exclusive = part.Conditional || findErr != nil
 	return w, w.batch.Refusal(0)
+}
+
+// legacyRecords returns the legacy batch for a part of the topic "default".
+func (s *Service) legacyRecords(by call.Caller, part *record.Part) (write, error) {
+	if _, err := by.Permit(record.DefaultTopic); err != nil {
+		return write{}, err
+	}
+	now := s.Clock.Await().Stamp.UnixNano()
+	records, err := record.StoreBatch(part.Records, part.Count, s.MaxRecordBytes, now)
+	if err != nil {
+		return write{}, recorderr.Refusal("", err)
+	}
+	return write{batch: replica.LegacyBatch(part.Count, records, now)}, nil
 }
 
 // serveStream appends a client's requests in order. Each has one part, and gets one response.

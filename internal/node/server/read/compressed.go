@@ -1,13 +1,13 @@
 package read
 
 import (
-	"encoding/binary"
-
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/logd-io/logd/internal/base/rpc/burst"
+	"github.com/logd-io/logd/internal/node/server/call"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
-	"github.com/logd-io/logd/internal/wire/record"
+	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 
 // This file encodes frames. The catalog has decided that they may leave the node.
@@ -15,25 +15,12 @@ import (
 // A frame's data is the last field at each level of a message. So all that precedes it is one head, and the data can follow
 // without a copy.
 
-// Field numbers of log.v1.ConsumeResponse and CompressedRecords, and of node.v1.FetchResponse and Batch.
+// The fields that lead to a frame's data.
 const (
-	responseCompressed = 16
-
-	compressedFirst       = 1
-	compressedCount       = 2
-	compressedData        = 3
-	compressedSize        = 4
-	compressedTimeCounts  = 6
-	compressedAppendTimes = 7
-
-	fetchBatches = 1
-
-	batchFirst       = 1
-	batchCount       = 2
-	batchTimestamp   = 4
-	batchPosition    = 5
-	batchCompressed  = 6
-	batchEndPosition = 7
+	responseCompressed = 16 // of log.v1.ConsumeResponse
+	compressedData     = 3  // of log.v1.CompressedRecords
+	fetchBatches       = 1  // of node.v1.FetchResponse
+	batchCompressed    = 6  // of node.v1.Batch
 )
 
 // maxResponseDecoded limits what the frames of one ConsumeResponse decode to, but for a single frame. A client decodes all
@@ -69,43 +56,29 @@ func consumedFrameHead(f *catalog.Frame) []byte {
 	return appendHead(nil, responseCompressed, compressedHead(f), f)
 }
 
-// fetchedFrameHead returns what precedes f.Data in a FetchResponse. A caller without positions gets offsets in their place.
-func fetchedFrameHead(f *catalog.Frame, withPositions bool) []byte {
-	position, end := f.Position(), f.PositionAfter()
-	if !withPositions {
-		position, end = record.Position(f.First), record.Position(f.Next())
-	}
-	var scratch [128]byte
-	batch := appendNumber(scratch[:0], batchFirst, uint64(f.First))
-	batch = appendNumber(batch, batchCount, uint64(f.Count))
-	batch = appendNumber(batch, batchTimestamp, uint64(f.Timestamp()))
-	batch = appendNumber(batch, batchPosition, uint64(position))
-	batch = appendNumber(batch, batchEndPosition, uint64(end))
-	batch = appendHead(batch, batchCompressed, compressedHead(f), f)
-	return appendHead(nil, fetchBatches, batch, f)
+// fetchedFrameHead returns what precedes f.Data in a FetchResponse.
+func fetchedFrameHead(f *catalog.Frame) []byte {
+	batch := call.AppendMessage(nil, &nodev1.Batch{
+		FirstOffset: uint64(f.First), Count: f.Count, Timestamp: f.Timestamp(),
+		Position: new(uint64(f.Position())), EndPosition: uint64(f.PositionAfter()),
+	})
+	return appendHead(nil, fetchBatches, appendHead(batch, batchCompressed, compressedHead(f), f), f)
 }
 
 // compressedHead returns what precedes f.Data in a CompressedRecords.
 func compressedHead(f *catalog.Frame) []byte {
-	var counts, times []byte
-	count := uint64(0)
+	head := &logv1.CompressedRecords{FirstOffset: uint64(f.First), Count: f.Count, Size: uint32(f.Size)}
+	count := uint32(0)
 	for i, a := range f.Appends {
-		count += uint64(a.Count)
+		count += a.Count
 		if i+1 < len(f.Appends) && f.Appends[i+1].Timestamp == a.Timestamp {
 			continue
 		}
-		counts = protowire.AppendVarint(counts, count)
-		times = binary.LittleEndian.AppendUint64(times, uint64(a.Timestamp))
+		head.TimeCounts = append(head.TimeCounts, count)
+		head.AppendTimes = append(head.AppendTimes, a.Timestamp)
 		count = 0
 	}
-	const maxOtherFields = 48
-	head := make([]byte, 0, len(counts)+len(times)+maxOtherFields)
-	head = appendNumber(head, compressedFirst, uint64(f.First))
-	head = appendNumber(head, compressedCount, uint64(f.Count))
-	head = appendNumber(head, compressedSize, uint64(f.Size))
-	head = appendBytes(head, compressedTimeCounts, counts)
-	head = appendBytes(head, compressedAppendTimes, times)
-	return appendHead(head, compressedData, nil, f)
+	return appendHead(call.AppendMessage(nil, head), compressedData, nil, f)
 }
 
 // appendHead appends the beginning of a field whose content is head, followed by f.Data.

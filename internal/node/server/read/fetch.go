@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/logd-io/logd/internal/base/limits/throttle"
 	"github.com/logd-io/logd/internal/base/wait"
@@ -14,9 +13,8 @@ import (
 	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/replica/store/pack"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
+	"github.com/logd-io/logd/internal/wire/protocol"
 	"github.com/logd-io/logd/internal/wire/record"
-	"github.com/logd-io/logd/internal/wire/recorderr"
-	"github.com/logd-io/logd/pkg/apierr"
 )
 
 const (
@@ -37,9 +35,7 @@ func fetchBytes(requested uint32) int {
 // fetchCall is the read of a FetchRequest.
 type fetchCall struct {
 	readCall
-	req     nodev1.FetchRequest
-	named   bool   // the request names the topic
-	cluster string // the cluster id, set for a backup
+	req *nodev1.FetchRequest
 }
 
 // readBytes returns the most that one read of the call takes from the disk.
@@ -53,36 +49,33 @@ func (f *fetchCall) heartbeat() time.Duration {
 	return defaultHeartbeat
 }
 
-// parseFetch returns the read that a FetchRequest asks for.
-func (s *Service) parseFetch(by call.Caller, in []byte, named bool) (f *fetchCall, err error) {
-	f = &fetchCall{named: named}
-	if err := proto.Unmarshal(in, &f.req); err != nil {
-		return nil, recorderr.Refusal("", err)
+// beginFetch returns the read that a FetchRequest asks for, if the caller has the permission.
+func (s *Service) beginFetch(ctx context.Context, req *nodev1.FetchRequest) (*fetchCall, error) {
+	q, err := s.readTopic(call.CallerOf(ctx), req.GetTopic(), req.GetTopicId())
+	if err != nil {
+		return nil, err
 	}
-	f.readCall, err = s.readForProxy(by, &f.req, named)
-	f.id = f.req.GetTopicId()
-	f.offset = record.Offset(f.req.GetOffset())
-	f.linearizable = f.req.GetLinearizable()
-	f.withHoles = f.req.GetWithHoles()
-	return f, err
+	if !req.GetWithHoles() { // it would take a tombstone for an empty value, and a hole for corruption
+		return nil, protocol.TooOld("this proxy or logd backup")
+	}
+	q.isProxy = true
+	q.withHoles = true
+	q.offset = record.Offset(req.GetOffset())
+	q.linearizable = req.GetLinearizable()
+	return &fetchCall{q, req}, nil
 }
 
-// Fetch returns the handler of Node.FetchTopic if named is true, and otherwise that of Node.Fetch.
-func (s *Service) Fetch(named bool) func(context.Context, *call.Frame) (*call.Frame, error) {
-	return func(ctx context.Context, req *call.Frame) (*call.Frame, error) {
-		f, err := s.parseFetch(call.CallerOf(ctx), req.In, named)
-		if err != nil {
-			return nil, err
-		}
-		out, err := awaitForProxy(ctx, &f.readCall, func() (*call.Frame, error) { return s.fetchOnce(ctx, f) })
-		return out, f.translateError(err)
+// FetchTopic handles Node.FetchTopic.
+func (s *Service) FetchTopic(ctx context.Context, req *nodev1.FetchRequest) (*call.Frame, error) {
+	f, err := s.beginFetch(ctx, req)
+	if err != nil {
+		return nil, err
 	}
+	out, err := awaitForProxy(ctx, &f.readCall, func() (*call.Frame, error) { return s.fetchOnce(ctx, f) })
+	return out, f.translateError(err)
 }
 
 func (s *Service) fetchOnce(ctx context.Context, f *fetchCall) (*call.Frame, error) {
-	if f.req.GetForBackup() {
-		return nil, apierr.Invalid{Field: "for_backup", Why: "is for a stream, not for a single read"}
-	}
 	if err := f.by.Rates.CheckRead(f.by.Principal); err != nil {
 		return nil, err
 	}
@@ -120,96 +113,61 @@ func (s *Service) nextFetchResponse(ctx context.Context, f *fetchCall, r *Buffer
 	if err != nil {
 		return nil, err
 	}
-	if state.HasKeys && !f.withHoles {
-		// An older caller would take a tombstone for an empty value, and a hole for corruption. It gets no frames.
-		pieces[0].Batches = plainPrefix(pieces[0].Batches)
-		if len(pieces[0].Batches) == 0 {
-			return nil, RefuseOldReader(f.name, f.offset)
-		}
-	}
 	f.offset = pieces[len(pieces)-1].Next()
 	size := volumeOf(pieces)
 	count(f.by.Rates, f.by.Principal, size.records)
 	s.Metrics.count(size)
-	return r.frameOf(state.AddToFetch(f.responseOf(pieces)), size.memory), nil
+	return r.frameOf(f.response(pieces, state), size.memory), nil
 }
 
-// responseOf is response for batches and frames. Encoded messages that follow each other are one message, in which the last
-// value of a field counts. So each decoded piece is a response of its own, and an empty one follows a last frame.
-func (f *fetchCall) responseOf(pieces []catalog.Piece) [][]byte {
-	if len(pieces) == 1 && pieces[0].Frame == nil {
-		return f.response(pieces[0].Batches)
-	}
-	out := make([][]byte, 0, 2*len(pieces)+2)
+// response encodes a FetchResponse, without copying the records. Without pieces it is a heartbeat.
+func (f *fetchCall) response(pieces []catalog.Piece, state record.CleanState) [][]byte {
+	var out [][]byte
+	visible := f.topic.Position // a frame lies below it, but batches may have arrived since the lookup
 	for _, p := range pieces {
 		if p.Frame != nil {
-			out = append(out, fetchedFrameHead(p.Frame, f.positions), p.Frame.Data)
-		} else {
-			out = append(out, f.response(p.Batches)...)
+			out = append(out, fetchedFrameHead(p.Frame), p.Frame.Data)
+			continue
+		}
+		out = record.AppendFetched(out, p.Batches)
+		for i := range p.Batches {
+			visible = max(visible, p.Batches[i].PositionAfter())
 		}
 	}
-	if pieces[len(pieces)-1].Frame != nil {
-		out = append(out, f.response(nil)...) // the frames lie below the progress of the last lookup
+	rest := &nodev1.FetchResponse{Visible: uint64(visible), TopicId: f.topic.ID}
+	if state.HasKeys {
+		rest.CleanOffset = new(uint64(state.Clean))
+		rest.Horizon = uint64(state.Horizon)
+		rest.DecidedAt = uint64(state.DecidedAt)
 	}
-	return out
+	return append(out, call.AppendMessage(nil, rest))
 }
 
-// response encodes a FetchResponse, with positions or offsets as the caller expects. Without batches it is a
-// heartbeat.
-func (f *fetchCall) response(batches []record.Batch) [][]byte {
-	next := record.Position(f.wireProgress())
-	for i := range batches {
-		b := &batches[i]
-		if !f.positions {
-			b.Position = record.Position(b.First)
-		}
-		next = max(next, b.PositionAfter())
-	}
-	if f.named {
-		return record.TopicFetchResponse(batches, next, f.topic.ID, f.cluster)
-	}
-	lowest, _ := f.s.Catalog.Records.EstimateLowest(f.topic) // corruption at the beginning does not stop a reader elsewhere
-	return record.FetchResponse(batches, next, lowest, f.cluster)
+func (f *fetchCall) heartbeatMessage() *call.Frame {
+	return &call.Frame{Out: f.response(nil, record.CleanState{})}
 }
 
-// FetchStream returns the handler of Node.FetchTopicStream if named is true, and otherwise that of
-// Node.FetchStream.
-func (s *Service) FetchStream(named bool) func(grpc.ServerStream) error {
-	return func(stream grpc.ServerStream) error {
-		in := new(call.Frame)
-		if err := stream.RecvMsg(in); err != nil {
-			return err
-		}
-		f, err := s.parseFetch(call.CallerOf(stream.Context()), in.In, named)
-		if err != nil {
-			return err
-		}
-		if named && len(f.req.GetWholeRequest()) > 0 {
-			return s.fetchWhole(stream, f)
-		}
-		if f.req.GetForBackup() {
-			f.cluster = s.Progress.ClusterID()
-			if f.cluster == "" {
-				return apierr.Draining{} // the node may be about to join a cluster
-			}
-			if err := s.refusePartialBackup(); err != nil && !named {
+// FetchTopicStream handles Node.FetchTopicStream.
+func (s *Service) FetchTopicStream(req *nodev1.FetchRequest, stream grpc.ServerStream) error {
+	f, err := s.beginFetch(stream.Context(), req)
+	if err != nil {
+		return err
+	}
+	if len(req.GetWholeRequest()) > 0 {
+		return s.fetchWhole(stream, f)
+	}
+	f.takesFrames = req.GetWithCompressed()
+	heartbeat := f.heartbeat()
+	waits := false // the first message goes out at once, to report the topic's id
+	return s.followTopic(stream, &f.readCall, req.GetMinPosition(), progress.WaitOf(req.GetWaitMs()), func(ctx context.Context, snd *call.Sender) error {
+		if waits {
+			if err := f.waitFor(ctx, f.offset, heartbeat); err != nil {
 				return err
 			}
 		}
-		// A frame may have tombstones, which a caller without with_holes does not know.
-		f.takesFrames = f.req.GetWithCompressed() && f.withHoles
-		heartbeat := f.heartbeat()
-		waits := !named // for a named topic, send the first message at once, to report the topic's id
-		return s.followTopic(stream, &f.readCall, f.req.GetMinPosition(), progress.WaitOf(f.req.GetWaitMs()), func(ctx context.Context, snd *call.Sender) error {
-			if waits {
-				if err := f.waitFor(ctx, f.offset, heartbeat); err != nil {
-					return err
-				}
-			}
-			waits = true
-			return s.sendFetched(ctx, snd, f, heartbeat)
-		})
-	}
+		waits = true
+		return s.sendFetched(ctx, snd, f, heartbeat)
+	})
 }
 
 // sendFetched sends the next batches. It sends a heartbeat if there are none, or if the caller's rate, memory or the bucket
@@ -230,7 +188,7 @@ func (s *Service) sendFetched(ctx context.Context, snd *call.Sender, f *fetchCal
 	}
 	if !canSend {
 		// A proxy takes a silent node for a failed one.
-		return snd.Send(&call.Frame{Out: f.response(nil)})
+		return snd.Send(f.heartbeatMessage())
 	}
 	out, err := s.nextFetchResponse(ctx, f, &r, (*throttle.Throttle).ChargeStreamed)
 	r.Free()
@@ -238,19 +196,9 @@ func (s *Service) sendFetched(ctx context.Context, snd *call.Sender, f *fetchCal
 		bounded, cancel := context.WithTimeout(ctx, heartbeat)
 		defer cancel()
 		_ = wait.For(bounded, pack.InBucket(err).Done) // the next step reads again
-		out = &call.Frame{Out: f.response(nil)}
+		out = f.heartbeatMessage()
 	} else if err != nil {
 		return err
 	}
 	return snd.Send(out)
-}
-
-// refusePartialBackup refuses a backup by a version of logd that predates topics, if the backup would leave out a
-// topic or a cursor.
-func (s *Service) refusePartialBackup() error {
-	topics, err := s.Catalog.List()
-	if len(topics) > 1 || len(s.Catalog.Consumers.List()) > 0 {
-		return apierr.Failed{Why: `the cluster has named topics or cursors, and this backup would have only the records of "default": use a logd of the nodes' version`}
-	}
-	return err
 }

@@ -6,8 +6,6 @@ import (
 	"errors"
 	"time"
 
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/logd-io/logd/internal/node/server/call"
@@ -17,7 +15,6 @@ import (
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
 // keyCall is a read of the service Keys.
@@ -46,10 +43,6 @@ func (s *Service) Key(history bool) func(context.Context, *call.Frame) (*call.Fr
 
 // GetManyKeys handles Keys.GetMany.
 func (s *Service) GetManyKeys(ctx context.Context, in *call.Frame) (*call.Frame, error) {
-	// An older proxy passes this method through, past its client's session. The Go client must be able to tell that.
-	if call.CallerOf(ctx).Identity.Role != tlsconf.RoleProxy {
-		_ = grpc.SetHeader(ctx, metadata.Pairs(record.MetadataDirect, "true")) // fails only if the caller has gone
-	}
 	return s.keyForClient(ctx, in, parseGetMany)
 }
 
@@ -94,7 +87,7 @@ func (s *Service) keyForProxy(ctx context.Context, req *nodev1.FetchKeyRequest, 
 }
 
 func (s *Service) parseForProxy(by call.Caller, req *nodev1.FetchKeyRequest, parse keyParser) (*keyCall, error) {
-	k := &keyCall{readCall: readCall{s: s, by: by, positions: true, failsOver: true}}
+	k := &keyCall{readCall: readCall{s: s, by: by, isProxy: true}}
 	return k, parse(k, &call.Frame{In: req.GetRequest()})
 }
 

@@ -36,7 +36,7 @@ func (q *readCall) withLargeAlone(ctx context.Context, pieces []catalog.Piece) (
 // checkLargePage refuses a page with a large record, unless the caller is a client, or a proxy with memory for the page.
 func (k *keyCall) checkLargePage(ctx context.Context) error {
 	i := slices.IndexFunc(k.page.Records, isLarge)
-	if i < 0 || !k.failsOver {
+	if i < 0 || !k.isProxy {
 		return nil
 	}
 	return largerecord.Check(largerecord.Limit(ctx), k.name, k.page.Records[i].First, recordBytes(k.page.Records))

@@ -39,32 +39,20 @@ func (s *Service) GetTopicOffsets(ctx context.Context, req *logv1.TopicOffsetsRe
 	return s.offsets(ctx, &q, req.Time)
 }
 
-// Offsets is Log.GetOffsets for proxies.
-func (s *Service) Offsets(ctx context.Context, req *nodev1.OffsetsRequest) (*nodev1.OffsetsResponse, error) {
-	return s.offsetsForProxy(ctx, req, false)
-}
-
 // TopicOffsets is Topics.GetOffsets for proxies.
 func (s *Service) TopicOffsets(ctx context.Context, req *nodev1.OffsetsRequest) (*nodev1.OffsetsResponse, error) {
-	return s.offsetsForProxy(ctx, req, true)
-}
-
-func (s *Service) offsetsForProxy(ctx context.Context, req *nodev1.OffsetsRequest, named bool) (*nodev1.OffsetsResponse, error) {
-	q, err := s.readForProxy(call.CallerOf(ctx), req, named)
+	q, err := s.readTopic(call.CallerOf(ctx), req.GetTopic(), 0)
 	if err != nil {
 		return nil, err
 	}
+	q.isProxy = true
 	o, err := s.offsets(ctx, &q, req.Time)
 	if err != nil {
 		return nil, err
 	}
-	resp := &nodev1.OffsetsResponse{Lowest: o.Lowest, Visible: q.wireProgress(), AtTime: o.AtTime}
-	if q.positions {
-		resp.Next = &o.Next
-		resp.TopicId = o.TopicId
-		resp.Stable = o.Stable
-	}
-	return resp, nil
+	return &nodev1.OffsetsResponse{
+		Lowest: o.Lowest, Next: &o.Next, AtTime: o.AtTime, Stable: o.Stable, TopicId: o.TopicId, Visible: uint64(q.topic.Position),
+	}, nil
 }
 
 // offsets opens q and returns the range of offsets in its topic. If unixNano is not nil, it also returns the offset at

@@ -56,7 +56,7 @@ const confirmTimeout = 2 * time.Second
 //	open            waits until this node has the records that the caller has seen (for a linearizable read,
 //	                also the leader's records), and looks up the topic
 //	awaitRecord     waits until the record exists; a stream uses awaitStart, which also accepts the next offset
-//	translateError  converts an error of any step to positions or offsets, as the caller expects
+//	translateError  converts an error of any step to positions for a proxy, and to offsets for a client
 type readCall struct {
 	s            *Service
 	by           call.Caller   // its grant is for this topic
@@ -64,12 +64,9 @@ type readCall struct {
 	id           uint64        // the id that the topic must have; 0: any, until the first lookup
 	offset       record.Offset // to read next
 	linearizable bool          // once opened, this node has caught up and may respond like the leader
-	// positions is true if the caller counts in positions. Other callers see the topic as the whole log. So the
-	// progress that a caller sends or receives is a position or an offset, depending on the caller's version, and
-	// stays a plain uint64.
-	positions bool
-	// failsOver is true if the caller tries another node after BEHIND, as a proxy does.
-	failsOver   bool
+	// isProxy is true if the caller counts in positions, and tries another node after BEHIND. A client sees the topic as the
+	// whole log.
+	isProxy     bool
 	withHoles   bool // the caller wants to hear of holes
 	withTimes   bool // the caller wants each record's append time and due time
 	withBatches bool // the caller of a stream wants many records in each response
@@ -93,73 +90,30 @@ func (s *Service) readTopic(by call.Caller, name string, id uint64) (readCall, e
 	return readCall{s: s, by: by, name: row, id: id}, err
 }
 
-// proxyRequest is a request of node.v1 that reads.
-type proxyRequest interface {
-	GetTopic() string
-	GetPositions() bool
-}
-
-// readForProxy begins a read for a method of node.v1. namesTopic is true if the method reads the topic that the
-// request names, and false if it reads only "default".
-func (s *Service) readForProxy(by call.Caller, req proxyRequest, namesTopic bool) (q readCall, err error) {
-	switch topic := req.GetTopic(); {
-	case namesTopic:
-		q, err = s.readTopic(by, topic, 0)
-	case topic == "" || topic == record.DefaultTopic:
-		q = s.readDefault(by)
-	default:
-		err = apierr.Invalid{Field: "topic", Why: `this method reads only "default"`}
-	}
-	q.positions = namesTopic || req.GetPositions()
-	q.failsOver = true
-	return q, err
-}
-
-// wireProgress returns this node's progress as of the last lookup of the topic: the next position if q.positions is
-// set, and otherwise the topic's next offset. It can be either, so it is a plain uint64.
-func (q *readCall) wireProgress() uint64 {
-	if q.positions {
-		return uint64(q.topic.Position)
-	}
-	return uint64(q.topic.Next)
-}
-
-// open waits until this node has caught up with what the caller has already seen, and then looks the topic up. It
-// returns what remains of the time limit. The caller's progress is a position if q.positions is set, and otherwise an
-// offset.
+// open waits until this node has caught up with the position that the caller has already seen, and then looks the topic up. It
+// returns what remains of the time limit.
 func (q *readCall) open(ctx context.Context, seen uint64, timeout time.Duration) (left time.Duration, err error) {
 	if q.linearizable {
 		if err := q.s.Progress.CatchUp(ctx, timeout); err != nil {
 			return 0, err
 		}
 	}
-	if q.positions {
+	if q.isProxy {
 		// Without this wait, a client that moves to a slower node would see the log go back.
 		timeout, err = q.s.Progress.AwaitPosition(ctx, record.Position(seen), timeout)
 		if err != nil {
 			return 0, err
 		}
 	}
-	if q.lookupLocal() == nil && seen <= q.wireProgress() {
+	if q.lookupLocal() == nil && seen <= uint64(q.topic.Position) {
 		return timeout, q.by.CheckPartition()
 	}
 	began := time.Now()
-	if q.failsOver && !q.linearizable && !q.s.Replica.View().IsLeader {
+	if q.isProxy && !q.linearizable && !q.s.Replica.View().IsLeader {
 		q.awaitTopic(ctx, timeout)
 	}
-	if err = q.lookup(ctx); err == nil && !q.positions {
-		err = q.awaitOffset(ctx, record.Offset(seen), timeout-time.Since(began))
-	}
+	err = q.lookup(ctx)
 	return max(0, timeout-time.Since(began)), err
-}
-
-// awaitOffset is progress.Tracker.AwaitPosition for a caller that has seen the topic up to an offset.
-func (q *readCall) awaitOffset(ctx context.Context, seen record.Offset, timeout time.Duration) error {
-	err := q.awaitStart(ctx, seen, timeout)
-	if errors.As(err, new(*commitlog.OutOfRangeError)) {
-		return apierr.PositionUnknown{Visible: q.wireProgress()}
-	}
-	return err
 }
 
 // lookupLocal updates q.topic from the catalog. It returns catalog.ErrNotFound also if the name has another id.
@@ -196,12 +150,11 @@ func (q *readCall) awaitTopic(ctx context.Context, timeout time.Duration) {
 }
 
 // lookup updates q.topic. This node may lack a topic that the cluster has, so it returns TOPIC_NOT_FOUND only
-// after it has caught up with a confirmed leader. If q.failsOver, a follower returns BEHIND instead of catching
-// up.
+// after it has caught up with a confirmed leader. For a proxy, a follower returns BEHIND instead of catching up.
 func (q *readCall) lookup(ctx context.Context) error {
 	err := q.lookupLocal()
 	if errors.Is(err, catalog.ErrNotFound) && !q.linearizable {
-		if q.failsOver && !q.s.Replica.View().IsLeader {
+		if q.isProxy && !q.s.Replica.View().IsLeader {
 			return cmp.Or(context.Cause(ctx), q.s.Progress.BehindError())
 		}
 		if err := q.s.Progress.CatchUp(ctx, progress.LinearizableTimeout); err != nil {
@@ -302,7 +255,7 @@ func (q *readCall) awaitRecord(ctx context.Context, timeout time.Duration, leade
 		return err
 	}
 	// A follower may only have yet to learn that the transaction has ended, so a proxy asks the leader next.
-	if off < q.topic.Next && (knowsEnd || !q.failsOver) {
+	if off < q.topic.Next && (knowsEnd || !q.isProxy) {
 		return apierr.NotRead{Why: (&catalog.OpenError{Topic: q.name, Offset: q.topic.ReadEnd()}).Error() + "; retry, or read with a stream, which waits"}
 	}
 	return q.s.Progress.BehindError() // the topic has grown up to this offset, but has no record there yet
@@ -332,7 +285,7 @@ func awaitPack[T record.Offset | []record.Batch | []catalog.Piece](ctx context.C
 	for waited := time.Duration(0); ; waited += pause {
 		got, err := read()
 		awaitsPeer := errors.Is(err, pack.ErrMissing) && pack.InBucket(err) == nil
-		if q.failsOver || !awaitsPeer || waited >= packWait {
+		if q.isProxy || !awaitsPeer || waited >= packWait {
 			return got, err
 		}
 		if wait.Sleep(ctx, pause) != nil {
@@ -343,7 +296,7 @@ func awaitPack[T record.Offset | []record.Batch | []catalog.Piece](ctx context.C
 
 // bucketWait returns how long the call waits for the bucket. A proxy takes a silent node for a failed one, and asks again anyway.
 func (q *readCall) bucketWait() time.Duration {
-	if q.failsOver {
+	if q.isProxy {
 		return defaultHeartbeat
 	}
 	return pack.MaxWait
@@ -385,18 +338,18 @@ func (q *readCall) readForClient(ctx context.Context, r *Buffer, limit int, fram
 	})
 }
 
-// translateError converts err to the numbers that the caller understands. The error includes the position if the caller
-// counts in positions, and otherwise has only offsets.
+// translateError converts err to the numbers that the caller understands. A proxy also gets the position, and a client
+// only offsets.
 func (q *readCall) translateError(err error) error {
 	switch {
 	case err == nil:
-	case q.positions:
+	case q.isProxy:
 		if e := new(commitlog.OutOfRangeError); errors.As(err, &e) {
-			return apierr.OutOfRange{Offset: e.Offset, Lowest: e.Lowest, Next: e.Next}.At(q.wireProgress())
+			return apierr.OutOfRange{Offset: e.Offset, Lowest: e.Lowest, Next: e.Next}.At(uint64(q.topic.Position))
 		}
 	case errors.As(err, new(apierr.Behind)), errors.As(err, new(*replica.BehindError)):
 		_ = q.lookupLocal() // if it fails, the result of the last lookup is used
-		return apierr.Behind{Visible: q.wireProgress()}
+		return apierr.Behind{Visible: uint64(q.topic.Next)}
 	}
 	return err
 }

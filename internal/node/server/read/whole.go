@@ -236,7 +236,7 @@ func (w *wholeStream) awaitNode(ctx context.Context, err error) error {
 	isAhead := errors.Is(err, catalog.ErrAhead)
 	shouldKnow := isAhead && w.s.Replica.View().IsLeader
 	limit := packWait
-	if w.failsOver && !shouldKnow {
+	if w.isProxy && !shouldKnow {
 		limit = progress.DefaultWait
 	}
 	if time.Since(w.stuckSince) < limit {
@@ -253,7 +253,7 @@ func (w *wholeStream) catchUp(ctx context.Context, err error) error {
 	if w.hasCaughtUp {
 		return err
 	}
-	leavesItToLeader := w.failsOver && !w.s.Replica.View().IsLeader
+	leavesItToLeader := w.isProxy && !w.s.Replica.View().IsLeader
 	if leavesItToLeader || w.s.Progress.CatchUp(ctx, progress.LinearizableTimeout) != nil {
 		return cmp.Or(context.Cause(ctx), w.s.Progress.BehindError())
 	}

@@ -49,7 +49,7 @@ type wholeWriter struct {
 	bookmark  []byte     // after the last response, once it is made; empty: unchanged since the last burst
 }
 
-func (o *wholeWriter) isForProxy() bool { return o.call.failsOver }
+func (o *wholeWriter) isForProxy() bool { return o.call.isProxy }
 
 // lastOffsetOf returns the offset of the batch's record that is sent last.
 func (o *wholeWriter) lastOffsetOf(b *catalog.PartitionBatch) record.Offset {

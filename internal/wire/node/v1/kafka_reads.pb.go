@@ -44,7 +44,7 @@ type FetchPartitionsRequest struct {
 	Version int32 `protobuf:"varint,9,opt,name=version,proto3" json:"version,omitempty"`
 	// The proxy asks again unless the response is ready, so only a ready one has records.
 	CanWait bool `protobuf:"varint,10,opt,name=can_wait,json=canWait,proto3" json:"can_wait,omitempty"`
-	// In place of topics: the id of each topic's partition 0. A node that does not know format 5 refuses such a call.
+	// In place of topics: the id of each topic's partition 0.
 	TopicIds      []uint64 `protobuf:"varint,11,rep,packed,name=topic_ids,json=topicIds,proto3" json:"topic_ids,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -28,13 +28,11 @@ type DescribeTopicsRequest struct {
 	state  protoimpl.MessageState         `protogen:"open.v1"`
 	Topics []*DescribeTopicsRequest_Topic `protobuf:"bytes,1,rep,name=topics,proto3" json:"topics,omitempty"`
 	// Without topics: list that many of those that the caller may see, by name. A shorter list is the last.
-	Limit uint32 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
-	After string `protobuf:"bytes,3,opt,name=after,proto3" json:"after,omitempty"`
-	// A follower responds too, once it has caught up with the leader. Otherwise only a confirmed leader does.
-	Local         bool `protobuf:"varint,4,opt,name=local,proto3" json:"local,omitempty"`
-	WithSettings  bool `protobuf:"varint,5,opt,name=with_settings,json=withSettings,proto3" json:"with_settings,omitempty"`
-	WithSizes     bool `protobuf:"varint,6,opt,name=with_sizes,json=withSizes,proto3" json:"with_sizes,omitempty"`
-	WithBroker    bool `protobuf:"varint,7,opt,name=with_broker,json=withBroker,proto3" json:"with_broker,omitempty"`
+	Limit         uint32 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
+	After         string `protobuf:"bytes,3,opt,name=after,proto3" json:"after,omitempty"`
+	WithSettings  bool   `protobuf:"varint,5,opt,name=with_settings,json=withSettings,proto3" json:"with_settings,omitempty"`
+	WithSizes     bool   `protobuf:"varint,6,opt,name=with_sizes,json=withSizes,proto3" json:"with_sizes,omitempty"`
+	WithBroker    bool   `protobuf:"varint,7,opt,name=with_broker,json=withBroker,proto3" json:"with_broker,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -88,13 +86,6 @@ func (x *DescribeTopicsRequest) GetAfter() string {
 		return x.After
 	}
 	return ""
-}
-
-func (x *DescribeTopicsRequest) GetLocal() bool {
-	if x != nil {
-		return x.Local
-	}
-	return false
 }
 
 func (x *DescribeTopicsRequest) GetWithSettings() bool {
@@ -180,7 +171,7 @@ type KafkaTopicDescription struct {
 	Settings   []*KafkaSetting        `protobuf:"bytes,5,rep,name=settings,proto3" json:"settings,omitempty"`
 	// The stored bytes of each partition.
 	Sizes []uint64 `protobuf:"varint,6,rep,packed,name=sizes,proto3" json:"sizes,omitempty"`
-	// How many replicas to show. An older node sends 0, which stands for 1.
+	// How many replicas to show.
 	ReplicationFactor uint32 `protobuf:"varint,7,opt,name=replication_factor,json=replicationFactor,proto3" json:"replication_factor,omitempty"`
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
@@ -937,12 +928,11 @@ var File_node_v1_kafka_topics_proto protoreflect.FileDescriptor
 
 const file_node_v1_kafka_topics_proto_rawDesc = "" +
 	"\n" +
-	"\x1anode/v1/kafka_topics.proto\x12\anode.v1\x1a\x19node/v1/kafka_error.proto\"\xa9\x02\n" +
+	"\x1anode/v1/kafka_topics.proto\x12\anode.v1\x1a\x19node/v1/kafka_error.proto\"\x99\x02\n" +
 	"\x15DescribeTopicsRequest\x12<\n" +
 	"\x06topics\x18\x01 \x03(\v2$.node.v1.DescribeTopicsRequest.TopicR\x06topics\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\rR\x05limit\x12\x14\n" +
-	"\x05after\x18\x03 \x01(\tR\x05after\x12\x14\n" +
-	"\x05local\x18\x04 \x01(\bR\x05local\x12#\n" +
+	"\x05after\x18\x03 \x01(\tR\x05after\x12#\n" +
 	"\rwith_settings\x18\x05 \x01(\bR\fwithSettings\x12\x1d\n" +
 	"\n" +
 	"with_sizes\x18\x06 \x01(\bR\twithSizes\x12\x1f\n" +
@@ -950,7 +940,7 @@ const file_node_v1_kafka_topics_proto_rawDesc = "" +
 	"withBroker\x1a+\n" +
 	"\x05Topic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
-	"\x02id\x18\x02 \x01(\x04R\x02id\"\x90\x01\n" +
+	"\x02id\x18\x02 \x01(\x04R\x02idJ\x04\b\x04\x10\x05\"\x90\x01\n" +
 	"\x16DescribeTopicsResponse\x126\n" +
 	"\x06topics\x18\x01 \x03(\v2\x1e.node.v1.KafkaTopicDescriptionR\x06topics\x12>\n" +
 	"\x0fbroker_settings\x18\x02 \x03(\v2\x15.node.v1.KafkaSettingR\x0ebrokerSettings\"\xfe\x01\n" +

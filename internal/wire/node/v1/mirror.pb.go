@@ -24,16 +24,14 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// QueueDetail says how a cluster in format 3 describes its queues.
+// QueueDetail says how much a description says about each queue.
 type QueueDetail int32
 
 const (
-	// In MirrorTopic.consumers. The call fails if format 2 cannot express a queue.
+	// Like QUEUE_DETAIL_HEADS.
 	QueueDetail_QUEUE_DETAIL_UNSPECIFIED QueueDetail = 0
 	// In MirrorTopic.queues, as with the following values.
 	QueueDetail_QUEUE_DETAIL_HEADS QueueDetail = 1
-	// With MirrorQueue.progress.
-	QueueDetail_QUEUE_DETAIL_PROGRESS QueueDetail = 2
 	// With MirrorQueue.sums.
 	QueueDetail_QUEUE_DETAIL_SUMS QueueDetail = 3
 	// With MirrorTopic.changes.
@@ -45,14 +43,12 @@ var (
 	QueueDetail_name = map[int32]string{
 		0: "QUEUE_DETAIL_UNSPECIFIED",
 		1: "QUEUE_DETAIL_HEADS",
-		2: "QUEUE_DETAIL_PROGRESS",
 		3: "QUEUE_DETAIL_SUMS",
 		4: "QUEUE_DETAIL_PAGES",
 	}
 	QueueDetail_value = map[string]int32{
 		"QUEUE_DETAIL_UNSPECIFIED": 0,
 		"QUEUE_DETAIL_HEADS":       1,
-		"QUEUE_DETAIL_PROGRESS":    2,
 		"QUEUE_DETAIL_SUMS":        3,
 		"QUEUE_DETAIL_PAGES":       4,
 	}
@@ -146,12 +142,12 @@ type DescribeRequest struct {
 	Copied map[uint64]uint64 `protobuf:"bytes,2,rep,name=copied,proto3" json:"copied,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	// Maps a topic name to the offset of the record whose time appended_unix_nano reports.
 	Dated map[string]uint64 `protobuf:"bytes,3,rep,name=dated,proto3" json:"dated,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
-	// DescribePages only: the size at which a response is full. 0: the maximum, 256 KiB.
+	// The size at which a response is full. 0: the maximum, 256 KiB.
 	PageBytes   uint32      `protobuf:"varint,4,opt,name=page_bytes,json=pageBytes,proto3" json:"page_bytes,omitempty"`
 	QueueDetail QueueDetail `protobuf:"varint,5,opt,name=queue_detail,json=queueDetail,proto3,enum=node.v1.QueueDetail" json:"queue_detail,omitempty"`
 	// For QUEUE_DETAIL_PAGES: the target's queues, as it has described them with their sums.
 	Held []*MirrorQueue `protobuf:"bytes,6,rep,name=held,proto3" json:"held,omitempty"`
-	// The newest format that both the caller and its target can store. 0: at most 3.
+	// The newest format that both the caller and its target can store. Below 5, one of them is too old.
 	Format uint32 `protobuf:"varint,7,opt,name=format,proto3" json:"format,omitempty"`
 	// The name of a topic for Description.last_erasure. The topic need not exist.
 	ErasuresOf    string `protobuf:"bytes,8,opt,name=erasures_of,json=erasuresOf,proto3" json:"erasures_of,omitempty"`
@@ -245,15 +241,13 @@ func (x *DescribeRequest) GetErasuresOf() string {
 	return ""
 }
 
-// MirrorQueue is a queue in format 3. Further messages with the same head add sums.
+// MirrorQueue is a queue. Further messages with the same head add sums.
 type MirrorQueue struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A `copied consumer` of docs/format.md, without pages.
 	Head []byte `protobuf:"bytes,1,opt,name=head,proto3" json:"head,omitempty"`
 	// The lowest retained offset that the queue has not finished.
 	FirstUnfinished uint64 `protobuf:"varint,2,opt,name=first_unfinished,json=firstUnfinished,proto3" json:"first_unfinished,omitempty"`
-	// The queue as a `progress`; empty if format 2 cannot express it.
-	Progress []byte `protobuf:"bytes,3,opt,name=progress,proto3" json:"progress,omitempty"`
 	// Maps the number of each block of jobs to the sum of its rows' hashes.
 	Sums          map[uint64]uint64 `protobuf:"bytes,4,rep,name=sums,proto3" json:"sums,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"fixed64,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
@@ -304,13 +298,6 @@ func (x *MirrorQueue) GetFirstUnfinished() uint64 {
 	return 0
 }
 
-func (x *MirrorQueue) GetProgress() []byte {
-	if x != nil {
-		return x.Progress
-	}
-	return nil
-}
-
 func (x *MirrorQueue) GetSums() map[uint64]uint64 {
 	if x != nil {
 		return x.Sums
@@ -331,12 +318,11 @@ type Description struct {
 	Topics      []*MirrorTopic `protobuf:"bytes,6,rep,name=topics,proto3" json:"topics,omitempty"`
 	// host:port of the nodes.
 	Addresses []string `protobuf:"bytes,7,rep,name=addresses,proto3" json:"addresses,omitempty"`
-	// The cluster's format; 0 from a version without format 3. From 3 on, a description with
-	// topics is the state just after the entry at version.
+	// The cluster's format. A description with topics is the state just after the entry at version.
 	Format uint32 `protobuf:"varint,8,opt,name=format,proto3" json:"format,omitempty"`
 	// The topics' changes were too large. The next description has further ones.
 	Partial bool `protobuf:"varint,9,opt,name=partial,proto3" json:"partial,omitempty"`
-	// Set if the request has erasures_of. Formats before 5 remember no erasures.
+	// Set if the request has erasures_of.
 	LastErasure   *LastErasure `protobuf:"bytes,10,opt,name=last_erasure,json=lastErasure,proto3" json:"last_erasure,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -600,64 +586,63 @@ func (x *MirrorLink) GetRestore() bool {
 }
 
 type MirrorTopic struct {
-	state       protoimpl.MessageState `protogen:"open.v1"`
-	Name        string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Id          uint64                 `protobuf:"varint,2,opt,name=id,proto3" json:"id,omitempty"`
-	Lowest      uint64                 `protobuf:"varint,3,opt,name=lowest,proto3" json:"lowest,omitempty"`
-	Next        uint64                 `protobuf:"varint,4,opt,name=next,proto3" json:"next,omitempty"`
-	RetainNanos int64                  `protobuf:"varint,5,opt,name=retain_nanos,json=retainNanos,proto3" json:"retain_nanos,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Name   string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Id     uint64                 `protobuf:"varint,2,opt,name=id,proto3" json:"id,omitempty"`
+	Lowest uint64                 `protobuf:"varint,3,opt,name=lowest,proto3" json:"lowest,omitempty"`
+	Next   uint64                 `protobuf:"varint,4,opt,name=next,proto3" json:"next,omitempty"`
 	// The topic has had records since it was created or started.
 	Written bool `protobuf:"varint,6,opt,name=written,proto3" json:"written,omitempty"`
 	// The age of the oldest record that the target lacks.
 	LagNanos int64 `protobuf:"varint,7,opt,name=lag_nanos,json=lagNanos,proto3" json:"lag_nanos,omitempty"`
 	// Set if the topic is a copy, or was one until a promotion.
 	Origin *MirrorOrigin `protobuf:"bytes,8,opt,name=origin,proto3" json:"origin,omitempty"`
-	// Each is a `progress` of docs/format.md. None is newer than the topics' offsets.
+	// The cursors. Each is a `progress` of docs/format.md. None is newer than the topics' offsets.
 	Consumers [][]byte `protobuf:"bytes,9,rep,name=consumers,proto3" json:"consumers,omitempty"`
 	// When the record named in DescribeRequest.dated was first appended. The default is the
 	// last record. A copy has the time of its original. 0 if the cluster does not know.
 	AppendedUnixNano int64          `protobuf:"varint,10,opt,name=appended_unix_nano,json=appendedUnixNano,proto3" json:"appended_unix_nano,omitempty"`
 	Queues           []*MirrorQueue `protobuf:"bytes,11,rep,name=queues,proto3" json:"queues,omitempty"`
 	// What the held queues lack. Each is a `copied consumer` with one page.
-	Changes        [][]byte `protobuf:"bytes,12,rep,name=changes,proto3" json:"changes,omitempty"`
-	RetainBytes    int64    `protobuf:"varint,13,opt,name=retain_bytes,json=retainBytes,proto3" json:"retain_bytes,omitempty"`
-	KeepUnfinished bool     `protobuf:"varint,14,opt,name=keep_unfinished,json=keepUnfinished,proto3" json:"keep_unfinished,omitempty"`
+	Changes [][]byte `protobuf:"bytes,12,rep,name=changes,proto3" json:"changes,omitempty"`
 	// Set if jobs pin records below lowest. They lie at this offset or above.
 	FirstPin *uint64 `protobuf:"varint,15,opt,name=first_pin,json=firstPin,proto3,oneof" json:"first_pin,omitempty"`
 	// The copy accepts holes, and awaits the jobs that pin its records.
-	Filling bool `protobuf:"varint,16,opt,name=filling,proto3" json:"filling,omitempty"`
-	// A log.v1.KeyMode.
-	Keys           uint32            `protobuf:"varint,17,opt,name=keys,proto3" json:"keys,omitempty"`
-	TombstoneNanos int64             `protobuf:"varint,18,opt,name=tombstone_nanos,json=tombstoneNanos,proto3" json:"tombstone_nanos,omitempty"`
-	Compaction     *MirrorCompaction `protobuf:"bytes,19,opt,name=compaction,proto3" json:"compaction,omitempty"`
+	Filling    bool              `protobuf:"varint,16,opt,name=filling,proto3" json:"filling,omitempty"`
+	Compaction *MirrorCompaction `protobuf:"bytes,19,opt,name=compaction,proto3" json:"compaction,omitempty"`
 	// Maps the name of a cursor in consumers to its clean offset, unless that is 0.
 	CursorCleans map[string]uint64 `protobuf:"bytes,20,rep,name=cursor_cleans,json=cursorCleans,proto3" json:"cursor_cleans,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	// Maps the name of a cursor in consumers to the message of entry.Committed, if a Kafka group has used it.
 	CursorCommits map[string][]byte `protobuf:"bytes,30,rep,name=cursor_commits,json=cursorCommits,proto3" json:"cursor_commits,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The topic has neither records nor holes above its floor.
 	Empty bool `protobuf:"varint,21,opt,name=empty,proto3" json:"empty,omitempty"`
-	// These two are as in log.v1.Topic.
-	AppendOnly     bool   `protobuf:"varint,22,opt,name=append_only,json=appendOnly,proto3" json:"append_only,omitempty"`
+	// As in log.v1.Topic.
 	AppendOnlyFrom uint64 `protobuf:"varint,23,opt,name=append_only_from,json=appendOnlyFrom,proto3" json:"append_only_from,omitempty"`
-	// Each partition is a topic here, and has the count of all.
-	Partitions         uint32 `protobuf:"varint,24,opt,name=partitions,proto3" json:"partitions,omitempty"`
-	CompactionLagNanos int64  `protobuf:"varint,25,opt,name=compaction_lag_nanos,json=compactionLagNanos,proto3" json:"compaction_lag_nanos,omitempty"`
 	// The settings that Kafka's clients have given, as lines of name=value.
 	KafkaSettings string `protobuf:"bytes,26,opt,name=kafka_settings,json=kafkaSettings,proto3" json:"kafka_settings,omitempty"`
-	// The size of the largest batch that the topic has ever got, if that exceeds 1 MiB. Only a target in format 5 can store it.
+	// The size of the largest batch that the topic has ever got, if that exceeds 1 MiB.
 	LargestPart uint32 `protobuf:"varint,27,opt,name=largest_part,json=largestPart,proto3" json:"largest_part,omitempty"`
-	// These two are as in BackupTopic, from format 5 on. Unlike compaction.doubtful_before, they cover topics without keys.
+	// These two are as in BackupTopic. Unlike compaction.doubtful_before, they cover topics without keys.
 	DoubtfulBefore uint64 `protobuf:"varint,28,opt,name=doubtful_before,json=doubtfulBefore,proto3" json:"doubtful_before,omitempty"`
 	RevivedBefore  uint64 `protobuf:"varint,29,opt,name=revived_before,json=revivedBefore,proto3" json:"revived_before,omitempty"`
-	// A log.v1.Compression.
-	Compression uint32 `protobuf:"varint,31,opt,name=compression,proto3" json:"compression,omitempty"`
-	// From format 5 on: a transaction has used it, so it may have holes.
+	// A transaction has used it, so it may have holes.
 	HasTransactions bool               `protobuf:"varint,32,opt,name=has_transactions,json=hasTransactions,proto3" json:"has_transactions,omitempty"`
 	Open            []*OpenTransaction `protobuf:"bytes,33,rep,name=open,proto3" json:"open,omitempty"`
 	// The leader's configuration has a topic block of this name, so the topic cannot be deleted.
-	Declared      bool `protobuf:"varint,34,opt,name=declared,proto3" json:"declared,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Declared bool           `protobuf:"varint,34,opt,name=declared,proto3" json:"declared,omitempty"`
+	Settings *TopicSettings `protobuf:"bytes,35,opt,name=settings,proto3" json:"settings,omitempty"`
+	// Protocol 5 has these in place of settings. Nodes send both, and only package apiconf needs to know.
+	RetainNanos        int64  `protobuf:"varint,5,opt,name=retain_nanos,json=retainNanos,proto3" json:"retain_nanos,omitempty"`
+	RetainBytes        int64  `protobuf:"varint,13,opt,name=retain_bytes,json=retainBytes,proto3" json:"retain_bytes,omitempty"`
+	KeepUnfinished     bool   `protobuf:"varint,14,opt,name=keep_unfinished,json=keepUnfinished,proto3" json:"keep_unfinished,omitempty"`
+	Keys               uint32 `protobuf:"varint,17,opt,name=keys,proto3" json:"keys,omitempty"`
+	TombstoneNanos     int64  `protobuf:"varint,18,opt,name=tombstone_nanos,json=tombstoneNanos,proto3" json:"tombstone_nanos,omitempty"`
+	AppendOnly         bool   `protobuf:"varint,22,opt,name=append_only,json=appendOnly,proto3" json:"append_only,omitempty"`
+	Partitions         uint32 `protobuf:"varint,24,opt,name=partitions,proto3" json:"partitions,omitempty"`
+	CompactionLagNanos int64  `protobuf:"varint,25,opt,name=compaction_lag_nanos,json=compactionLagNanos,proto3" json:"compaction_lag_nanos,omitempty"`
+	Compression        uint32 `protobuf:"varint,31,opt,name=compression,proto3" json:"compression,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *MirrorTopic) Reset() {
@@ -718,13 +703,6 @@ func (x *MirrorTopic) GetNext() uint64 {
 	return 0
 }
 
-func (x *MirrorTopic) GetRetainNanos() int64 {
-	if x != nil {
-		return x.RetainNanos
-	}
-	return 0
-}
-
 func (x *MirrorTopic) GetWritten() bool {
 	if x != nil {
 		return x.Written
@@ -774,20 +752,6 @@ func (x *MirrorTopic) GetChanges() [][]byte {
 	return nil
 }
 
-func (x *MirrorTopic) GetRetainBytes() int64 {
-	if x != nil {
-		return x.RetainBytes
-	}
-	return 0
-}
-
-func (x *MirrorTopic) GetKeepUnfinished() bool {
-	if x != nil {
-		return x.KeepUnfinished
-	}
-	return false
-}
-
 func (x *MirrorTopic) GetFirstPin() uint64 {
 	if x != nil && x.FirstPin != nil {
 		return *x.FirstPin
@@ -800,20 +764,6 @@ func (x *MirrorTopic) GetFilling() bool {
 		return x.Filling
 	}
 	return false
-}
-
-func (x *MirrorTopic) GetKeys() uint32 {
-	if x != nil {
-		return x.Keys
-	}
-	return 0
-}
-
-func (x *MirrorTopic) GetTombstoneNanos() int64 {
-	if x != nil {
-		return x.TombstoneNanos
-	}
-	return 0
 }
 
 func (x *MirrorTopic) GetCompaction() *MirrorCompaction {
@@ -844,30 +794,9 @@ func (x *MirrorTopic) GetEmpty() bool {
 	return false
 }
 
-func (x *MirrorTopic) GetAppendOnly() bool {
-	if x != nil {
-		return x.AppendOnly
-	}
-	return false
-}
-
 func (x *MirrorTopic) GetAppendOnlyFrom() uint64 {
 	if x != nil {
 		return x.AppendOnlyFrom
-	}
-	return 0
-}
-
-func (x *MirrorTopic) GetPartitions() uint32 {
-	if x != nil {
-		return x.Partitions
-	}
-	return 0
-}
-
-func (x *MirrorTopic) GetCompactionLagNanos() int64 {
-	if x != nil {
-		return x.CompactionLagNanos
 	}
 	return 0
 }
@@ -900,13 +829,6 @@ func (x *MirrorTopic) GetRevivedBefore() uint64 {
 	return 0
 }
 
-func (x *MirrorTopic) GetCompression() uint32 {
-	if x != nil {
-		return x.Compression
-	}
-	return 0
-}
-
 func (x *MirrorTopic) GetHasTransactions() bool {
 	if x != nil {
 		return x.HasTransactions
@@ -928,6 +850,76 @@ func (x *MirrorTopic) GetDeclared() bool {
 	return false
 }
 
+func (x *MirrorTopic) GetSettings() *TopicSettings {
+	if x != nil {
+		return x.Settings
+	}
+	return nil
+}
+
+func (x *MirrorTopic) GetRetainNanos() int64 {
+	if x != nil {
+		return x.RetainNanos
+	}
+	return 0
+}
+
+func (x *MirrorTopic) GetRetainBytes() int64 {
+	if x != nil {
+		return x.RetainBytes
+	}
+	return 0
+}
+
+func (x *MirrorTopic) GetKeepUnfinished() bool {
+	if x != nil {
+		return x.KeepUnfinished
+	}
+	return false
+}
+
+func (x *MirrorTopic) GetKeys() uint32 {
+	if x != nil {
+		return x.Keys
+	}
+	return 0
+}
+
+func (x *MirrorTopic) GetTombstoneNanos() int64 {
+	if x != nil {
+		return x.TombstoneNanos
+	}
+	return 0
+}
+
+func (x *MirrorTopic) GetAppendOnly() bool {
+	if x != nil {
+		return x.AppendOnly
+	}
+	return false
+}
+
+func (x *MirrorTopic) GetPartitions() uint32 {
+	if x != nil {
+		return x.Partitions
+	}
+	return 0
+}
+
+func (x *MirrorTopic) GetCompactionLagNanos() int64 {
+	if x != nil {
+		return x.CompactionLagNanos
+	}
+	return 0
+}
+
+func (x *MirrorTopic) GetCompression() uint32 {
+	if x != nil {
+		return x.Compression
+	}
+	return 0
+}
+
 // MirrorCompaction is how far a topic with keys is compacted.
 type MirrorCompaction struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -938,11 +930,11 @@ type MirrorCompaction struct {
 	Through uint64 `protobuf:"varint,3,opt,name=through,proto3" json:"through,omitempty"`
 	// As in BackupTopic.
 	DoubtfulBefore uint64 `protobuf:"varint,4,opt,name=doubtful_before,json=doubtfulBefore,proto3" json:"doubtful_before,omitempty"`
-	// From format 5 on: the records below this offset are tombstones if they have a key and a null value.
+	// The records below this offset are tombstones if they have a key and a null value.
 	NullsEnd uint64 `protobuf:"varint,5,opt,name=nulls_end,json=nullsEnd,proto3" json:"nulls_end,omitempty"`
-	// From format 5 on: the removal of a tombstone must raise the horizon to at least this offset.
+	// The removal of a tombstone must raise the horizon to at least this offset.
 	MinHorizon uint64 `protobuf:"varint,6,opt,name=min_horizon,json=minHorizon,proto3" json:"min_horizon,omitempty"`
-	// From format 5 on: the record before this offset belongs to an erasure, and may expire although it is the last.
+	// The record before this offset belongs to an erasure, and may expire although it is the last.
 	ErasedEnd uint64 `protobuf:"varint,7,opt,name=erased_end,json=erasedEnd,proto3" json:"erased_end,omitempty"`
 	// From format 6 on: a null value below this offset is a value, and no tombstone.
 	KeptNullsEnd  uint64 `protobuf:"varint,8,opt,name=kept_nulls_end,json=keptNullsEnd,proto3" json:"kept_nulls_end,omitempty"`
@@ -1042,31 +1034,30 @@ type MirrorOrigin struct {
 	ClusterId string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	TopicId   uint64                 `protobuf:"varint,2,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
 	// The source had the offsets below seen. The target has copied those below copied.
-	Seen           uint64 `protobuf:"varint,3,opt,name=seen,proto3" json:"seen,omitempty"`
-	Copied         uint64 `protobuf:"varint,4,opt,name=copied,proto3" json:"copied,omitempty"`
-	RetainNanos    int64  `protobuf:"varint,5,opt,name=retain_nanos,json=retainNanos,proto3" json:"retain_nanos,omitempty"`
-	Promoted       bool   `protobuf:"varint,6,opt,name=promoted,proto3" json:"promoted,omitempty"`
-	RetainBytes    int64  `protobuf:"varint,7,opt,name=retain_bytes,json=retainBytes,proto3" json:"retain_bytes,omitempty"`
-	KeepUnfinished bool   `protobuf:"varint,8,opt,name=keep_unfinished,json=keepUnfinished,proto3" json:"keep_unfinished,omitempty"`
+	Seen     uint64 `protobuf:"varint,3,opt,name=seen,proto3" json:"seen,omitempty"`
+	Copied   uint64 `protobuf:"varint,4,opt,name=copied,proto3" json:"copied,omitempty"`
+	Promoted bool   `protobuf:"varint,6,opt,name=promoted,proto3" json:"promoted,omitempty"`
 	// The first copy lasts at least until it reaches this offset.
 	FirstEnd uint64 `protobuf:"varint,9,opt,name=first_end,json=firstEnd,proto3" json:"first_end,omitempty"`
 	// With keep_unfinished: the source's lowest offset when its queues were last copied.
 	Lowest uint64 `protobuf:"varint,10,opt,name=lowest,proto3" json:"lowest,omitempty"`
-	// A log.v1.KeyMode.
-	Keys           uint32 `protobuf:"varint,11,opt,name=keys,proto3" json:"keys,omitempty"`
-	TombstoneNanos int64  `protobuf:"varint,12,opt,name=tombstone_nanos,json=tombstoneNanos,proto3" json:"tombstone_nanos,omitempty"`
 	// The source's clean offset when the copy was last empty.
 	Clean uint64 `protobuf:"varint,13,opt,name=clean,proto3" json:"clean,omitempty"`
 	// The highest MirrorCompaction.through that a mirror has reported.
-	Through    uint64 `protobuf:"varint,14,opt,name=through,proto3" json:"through,omitempty"`
-	AppendOnly bool   `protobuf:"varint,15,opt,name=append_only,json=appendOnly,proto3" json:"append_only,omitempty"`
-	// Each partition is a topic here, and has the count of all.
+	Through  uint64         `protobuf:"varint,14,opt,name=through,proto3" json:"through,omitempty"`
+	Settings *TopicSettings `protobuf:"bytes,19,opt,name=settings,proto3" json:"settings,omitempty"`
+	// Protocol 5 has these in place of settings. Nodes send both, and only package apiconf needs to know.
+	RetainNanos        int64  `protobuf:"varint,5,opt,name=retain_nanos,json=retainNanos,proto3" json:"retain_nanos,omitempty"`
+	RetainBytes        int64  `protobuf:"varint,7,opt,name=retain_bytes,json=retainBytes,proto3" json:"retain_bytes,omitempty"`
+	KeepUnfinished     bool   `protobuf:"varint,8,opt,name=keep_unfinished,json=keepUnfinished,proto3" json:"keep_unfinished,omitempty"`
+	Keys               uint32 `protobuf:"varint,11,opt,name=keys,proto3" json:"keys,omitempty"`
+	TombstoneNanos     int64  `protobuf:"varint,12,opt,name=tombstone_nanos,json=tombstoneNanos,proto3" json:"tombstone_nanos,omitempty"`
+	AppendOnly         bool   `protobuf:"varint,15,opt,name=append_only,json=appendOnly,proto3" json:"append_only,omitempty"`
 	Partitions         uint32 `protobuf:"varint,16,opt,name=partitions,proto3" json:"partitions,omitempty"`
 	CompactionLagNanos int64  `protobuf:"varint,17,opt,name=compaction_lag_nanos,json=compactionLagNanos,proto3" json:"compaction_lag_nanos,omitempty"`
-	// A log.v1.Compression.
-	Compression   uint32 `protobuf:"varint,18,opt,name=compression,proto3" json:"compression,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Compression        uint32 `protobuf:"varint,18,opt,name=compression,proto3" json:"compression,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *MirrorOrigin) Reset() {
@@ -1127,30 +1118,9 @@ func (x *MirrorOrigin) GetCopied() uint64 {
 	return 0
 }
 
-func (x *MirrorOrigin) GetRetainNanos() int64 {
-	if x != nil {
-		return x.RetainNanos
-	}
-	return 0
-}
-
 func (x *MirrorOrigin) GetPromoted() bool {
 	if x != nil {
 		return x.Promoted
-	}
-	return false
-}
-
-func (x *MirrorOrigin) GetRetainBytes() int64 {
-	if x != nil {
-		return x.RetainBytes
-	}
-	return 0
-}
-
-func (x *MirrorOrigin) GetKeepUnfinished() bool {
-	if x != nil {
-		return x.KeepUnfinished
 	}
 	return false
 }
@@ -1169,20 +1139,6 @@ func (x *MirrorOrigin) GetLowest() uint64 {
 	return 0
 }
 
-func (x *MirrorOrigin) GetKeys() uint32 {
-	if x != nil {
-		return x.Keys
-	}
-	return 0
-}
-
-func (x *MirrorOrigin) GetTombstoneNanos() int64 {
-	if x != nil {
-		return x.TombstoneNanos
-	}
-	return 0
-}
-
 func (x *MirrorOrigin) GetClean() uint64 {
 	if x != nil {
 		return x.Clean
@@ -1193,6 +1149,48 @@ func (x *MirrorOrigin) GetClean() uint64 {
 func (x *MirrorOrigin) GetThrough() uint64 {
 	if x != nil {
 		return x.Through
+	}
+	return 0
+}
+
+func (x *MirrorOrigin) GetSettings() *TopicSettings {
+	if x != nil {
+		return x.Settings
+	}
+	return nil
+}
+
+func (x *MirrorOrigin) GetRetainNanos() int64 {
+	if x != nil {
+		return x.RetainNanos
+	}
+	return 0
+}
+
+func (x *MirrorOrigin) GetRetainBytes() int64 {
+	if x != nil {
+		return x.RetainBytes
+	}
+	return 0
+}
+
+func (x *MirrorOrigin) GetKeepUnfinished() bool {
+	if x != nil {
+		return x.KeepUnfinished
+	}
+	return false
+}
+
+func (x *MirrorOrigin) GetKeys() uint32 {
+	if x != nil {
+		return x.Keys
+	}
+	return 0
+}
+
+func (x *MirrorOrigin) GetTombstoneNanos() int64 {
+	if x != nil {
+		return x.TombstoneNanos
 	}
 	return 0
 }
@@ -1235,8 +1233,7 @@ type ReadRequest struct {
 	Offsets map[uint64]uint64 `protobuf:"bytes,4,rep,name=offsets,proto3" json:"offsets,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	// Newer topics that match are sent from offset 0.
 	Patterns []string `protobuf:"bytes,5,rep,name=patterns,proto3" json:"patterns,omitempty"`
-	// The target is in format 3, and takes dones and due times. Otherwise the stream fails at a
-	// record that is not due yet.
+	// Always true. The nodes of protocol 5 need it.
 	WithJobs bool `protobuf:"varint,6,opt,name=with_jobs,json=withJobs,proto3" json:"with_jobs,omitempty"`
 	// Maps an id in this message's offsets to what the stream does about deleted records.
 	Gaps map[uint64]GapRule `protobuf:"bytes,7,rep,name=gaps,proto3" json:"gaps,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value,enum=node.v1.GapRule"`
@@ -1416,7 +1413,7 @@ type MirrorBatch struct {
 	Count       uint32                 `protobuf:"varint,4,opt,name=count,proto3" json:"count,omitempty"`
 	Records     []byte                 `protobuf:"bytes,5,opt,name=records,proto3" json:"records,omitempty"`
 	Timestamp   int64                  `protobuf:"varint,6,opt,name=timestamp,proto3" json:"timestamp,omitempty"`
-	// The following need ReadRequest.with_jobs. This is the index of the batch's entry.
+	// The index of the batch's entry.
 	// A hole has one only if compaction has made it: that of the topic's next record, or 1.
 	Index uint64 `protobuf:"varint,7,opt,name=index,proto3" json:"index,omitempty"`
 	// The first batch of a group has its done, as a `mark` of docs/format.md.
@@ -1911,15 +1908,14 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\n" +
 	"DatedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xd5\x01\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xbf\x01\n" +
 	"\vMirrorQueue\x12\x12\n" +
 	"\x04head\x18\x01 \x01(\fR\x04head\x12)\n" +
-	"\x10first_unfinished\x18\x02 \x01(\x04R\x0ffirstUnfinished\x12\x1a\n" +
-	"\bprogress\x18\x03 \x01(\fR\bprogress\x122\n" +
+	"\x10first_unfinished\x18\x02 \x01(\x04R\x0ffirstUnfinished\x122\n" +
 	"\x04sums\x18\x04 \x03(\v2\x1e.node.v1.MirrorQueue.SumsEntryR\x04sums\x1a7\n" +
 	"\tSumsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x06R\x05value:\x028\x01\"\xe8\x02\n" +
+	"\x05value\x18\x02 \x01(\x06R\x05value:\x028\x01J\x04\b\x03\x10\x04\"\xe8\x02\n" +
 	"\vDescription\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x18\n" +
@@ -1945,13 +1941,12 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\aversion\x18\x05 \x01(\x04R\aversion\x12\x18\n" +
 	"\areached\x18\x06 \x01(\x04R\areached\x12\x14\n" +
 	"\x05exact\x18\a \x01(\bR\x05exact\x12\x18\n" +
-	"\arestore\x18\b \x01(\bR\arestore\"\x8c\v\n" +
+	"\arestore\x18\b \x01(\bR\arestore\"\xc0\v\n" +
 	"\vMirrorTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x16\n" +
 	"\x06lowest\x18\x03 \x01(\x04R\x06lowest\x12\x12\n" +
-	"\x04next\x18\x04 \x01(\x04R\x04next\x12!\n" +
-	"\fretain_nanos\x18\x05 \x01(\x03R\vretainNanos\x12\x18\n" +
+	"\x04next\x18\x04 \x01(\x04R\x04next\x12\x18\n" +
 	"\awritten\x18\x06 \x01(\bR\awritten\x12\x1b\n" +
 	"\tlag_nanos\x18\a \x01(\x03R\blagNanos\x12-\n" +
 	"\x06origin\x18\b \x01(\v2\x15.node.v1.MirrorOriginR\x06origin\x12\x1c\n" +
@@ -1959,34 +1954,36 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\x12appended_unix_nano\x18\n" +
 	" \x01(\x03R\x10appendedUnixNano\x12,\n" +
 	"\x06queues\x18\v \x03(\v2\x14.node.v1.MirrorQueueR\x06queues\x12\x18\n" +
-	"\achanges\x18\f \x03(\fR\achanges\x12!\n" +
-	"\fretain_bytes\x18\r \x01(\x03R\vretainBytes\x12'\n" +
-	"\x0fkeep_unfinished\x18\x0e \x01(\bR\x0ekeepUnfinished\x12 \n" +
+	"\achanges\x18\f \x03(\fR\achanges\x12 \n" +
 	"\tfirst_pin\x18\x0f \x01(\x04H\x00R\bfirstPin\x88\x01\x01\x12\x18\n" +
-	"\afilling\x18\x10 \x01(\bR\afilling\x12\x12\n" +
-	"\x04keys\x18\x11 \x01(\rR\x04keys\x12'\n" +
-	"\x0ftombstone_nanos\x18\x12 \x01(\x03R\x0etombstoneNanos\x129\n" +
+	"\afilling\x18\x10 \x01(\bR\afilling\x129\n" +
 	"\n" +
 	"compaction\x18\x13 \x01(\v2\x19.node.v1.MirrorCompactionR\n" +
 	"compaction\x12K\n" +
 	"\rcursor_cleans\x18\x14 \x03(\v2&.node.v1.MirrorTopic.CursorCleansEntryR\fcursorCleans\x12N\n" +
 	"\x0ecursor_commits\x18\x1e \x03(\v2'.node.v1.MirrorTopic.CursorCommitsEntryR\rcursorCommits\x12\x14\n" +
-	"\x05empty\x18\x15 \x01(\bR\x05empty\x12\x1f\n" +
-	"\vappend_only\x18\x16 \x01(\bR\n" +
-	"appendOnly\x12(\n" +
-	"\x10append_only_from\x18\x17 \x01(\x04R\x0eappendOnlyFrom\x12\x1e\n" +
-	"\n" +
-	"partitions\x18\x18 \x01(\rR\n" +
-	"partitions\x120\n" +
-	"\x14compaction_lag_nanos\x18\x19 \x01(\x03R\x12compactionLagNanos\x12%\n" +
+	"\x05empty\x18\x15 \x01(\bR\x05empty\x12(\n" +
+	"\x10append_only_from\x18\x17 \x01(\x04R\x0eappendOnlyFrom\x12%\n" +
 	"\x0ekafka_settings\x18\x1a \x01(\tR\rkafkaSettings\x12!\n" +
 	"\flargest_part\x18\x1b \x01(\rR\vlargestPart\x12'\n" +
 	"\x0fdoubtful_before\x18\x1c \x01(\x04R\x0edoubtfulBefore\x12%\n" +
-	"\x0erevived_before\x18\x1d \x01(\x04R\rrevivedBefore\x12 \n" +
-	"\vcompression\x18\x1f \x01(\rR\vcompression\x12)\n" +
+	"\x0erevived_before\x18\x1d \x01(\x04R\rrevivedBefore\x12)\n" +
 	"\x10has_transactions\x18  \x01(\bR\x0fhasTransactions\x12,\n" +
 	"\x04open\x18! \x03(\v2\x18.node.v1.OpenTransactionR\x04open\x12\x1a\n" +
-	"\bdeclared\x18\" \x01(\bR\bdeclared\x1a?\n" +
+	"\bdeclared\x18\" \x01(\bR\bdeclared\x122\n" +
+	"\bsettings\x18# \x01(\v2\x16.node.v1.TopicSettingsR\bsettings\x12!\n" +
+	"\fretain_nanos\x18\x05 \x01(\x03R\vretainNanos\x12!\n" +
+	"\fretain_bytes\x18\r \x01(\x03R\vretainBytes\x12'\n" +
+	"\x0fkeep_unfinished\x18\x0e \x01(\bR\x0ekeepUnfinished\x12\x12\n" +
+	"\x04keys\x18\x11 \x01(\rR\x04keys\x12'\n" +
+	"\x0ftombstone_nanos\x18\x12 \x01(\x03R\x0etombstoneNanos\x12\x1f\n" +
+	"\vappend_only\x18\x16 \x01(\bR\n" +
+	"appendOnly\x12\x1e\n" +
+	"\n" +
+	"partitions\x18\x18 \x01(\rR\n" +
+	"partitions\x120\n" +
+	"\x14compaction_lag_nanos\x18\x19 \x01(\x03R\x12compactionLagNanos\x12 \n" +
+	"\vcompression\x18\x1f \x01(\rR\vcompression\x1a?\n" +
 	"\x11CursorCleansEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\x1a@\n" +
@@ -2005,24 +2002,25 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"minHorizon\x12\x1d\n" +
 	"\n" +
 	"erased_end\x18\a \x01(\x04R\terasedEnd\x12$\n" +
-	"\x0ekept_nulls_end\x18\b \x01(\x04R\fkeptNullsEnd\"\xb6\x04\n" +
+	"\x0ekept_nulls_end\x18\b \x01(\x04R\fkeptNullsEnd\"\xea\x04\n" +
 	"\fMirrorOrigin\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12\x12\n" +
 	"\x04seen\x18\x03 \x01(\x04R\x04seen\x12\x16\n" +
-	"\x06copied\x18\x04 \x01(\x04R\x06copied\x12!\n" +
-	"\fretain_nanos\x18\x05 \x01(\x03R\vretainNanos\x12\x1a\n" +
-	"\bpromoted\x18\x06 \x01(\bR\bpromoted\x12!\n" +
-	"\fretain_bytes\x18\a \x01(\x03R\vretainBytes\x12'\n" +
-	"\x0fkeep_unfinished\x18\b \x01(\bR\x0ekeepUnfinished\x12\x1b\n" +
+	"\x06copied\x18\x04 \x01(\x04R\x06copied\x12\x1a\n" +
+	"\bpromoted\x18\x06 \x01(\bR\bpromoted\x12\x1b\n" +
 	"\tfirst_end\x18\t \x01(\x04R\bfirstEnd\x12\x16\n" +
 	"\x06lowest\x18\n" +
-	" \x01(\x04R\x06lowest\x12\x12\n" +
-	"\x04keys\x18\v \x01(\rR\x04keys\x12'\n" +
-	"\x0ftombstone_nanos\x18\f \x01(\x03R\x0etombstoneNanos\x12\x14\n" +
+	" \x01(\x04R\x06lowest\x12\x14\n" +
 	"\x05clean\x18\r \x01(\x04R\x05clean\x12\x18\n" +
-	"\athrough\x18\x0e \x01(\x04R\athrough\x12\x1f\n" +
+	"\athrough\x18\x0e \x01(\x04R\athrough\x122\n" +
+	"\bsettings\x18\x13 \x01(\v2\x16.node.v1.TopicSettingsR\bsettings\x12!\n" +
+	"\fretain_nanos\x18\x05 \x01(\x03R\vretainNanos\x12!\n" +
+	"\fretain_bytes\x18\a \x01(\x03R\vretainBytes\x12'\n" +
+	"\x0fkeep_unfinished\x18\b \x01(\bR\x0ekeepUnfinished\x12\x12\n" +
+	"\x04keys\x18\v \x01(\rR\x04keys\x12'\n" +
+	"\x0ftombstone_nanos\x18\f \x01(\x03R\x0etombstoneNanos\x12\x1f\n" +
 	"\vappend_only\x18\x0f \x01(\bR\n" +
 	"appendOnly\x12\x1e\n" +
 	"\n" +
@@ -2089,20 +2087,17 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\x12StartTopicResponse\"k\n" +
 	"\x12AwaitedTransaction\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12:\n" +
-	"\vtransaction\x18\x02 \x01(\v2\x18.node.v1.OpenTransactionR\vtransaction*\x8d\x01\n" +
+	"\vtransaction\x18\x02 \x01(\v2\x18.node.v1.OpenTransactionR\vtransaction*x\n" +
 	"\vQueueDetail\x12\x1c\n" +
 	"\x18QUEUE_DETAIL_UNSPECIFIED\x10\x00\x12\x16\n" +
-	"\x12QUEUE_DETAIL_HEADS\x10\x01\x12\x19\n" +
-	"\x15QUEUE_DETAIL_PROGRESS\x10\x02\x12\x15\n" +
+	"\x12QUEUE_DETAIL_HEADS\x10\x01\x12\x15\n" +
 	"\x11QUEUE_DETAIL_SUMS\x10\x03\x12\x16\n" +
-	"\x12QUEUE_DETAIL_PAGES\x10\x04*Q\n" +
+	"\x12QUEUE_DETAIL_PAGES\x10\x04\"\x04\b\x02\x10\x02*Q\n" +
 	"\aGapRule\x12\x18\n" +
 	"\x14GAP_RULE_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14GAP_RULE_START_LATER\x10\x01\x12\x12\n" +
-	"\x0eGAP_RULE_HOLES\x10\x022\xa2\x04\n" +
-	"\x06Mirror\x12<\n" +
-	"\bDescribe\x12\x18.node.v1.DescribeRequest\x1a\x14.node.v1.Description\"\x00\x127\n" +
-	"\x04Read\x12\x14.node.v1.ReadRequest\x1a\x15.node.v1.ReadResponse\"\x000\x01\x12E\n" +
+	"\x0eGAP_RULE_HOLES\x10\x022\xe9\x03\n" +
+	"\x06Mirror\x12E\n" +
 	"\rDescribePages\x12\x18.node.v1.DescribeRequest\x1a\x14.node.v1.Description\"\x00(\x010\x01\x12>\n" +
 	"\tReadPages\x12\x14.node.v1.ReadRequest\x1a\x15.node.v1.ReadResponse\"\x00(\x010\x01\x125\n" +
 	"\x04Copy\x12\x14.node.v1.CopyRequest\x1a\x15.node.v1.CopyResponse\"\x00\x12K\n" +
@@ -2110,7 +2105,8 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"ChangeLink\x12\x1c.node.v1.MirrorChangeRequest\x1a\x1d.node.v1.MirrorChangeResponse\"\x00\x12M\n" +
 	"\fChangeCopies\x12\x1c.node.v1.MirrorChangeRequest\x1a\x1d.node.v1.MirrorChangeResponse\"\x00\x12G\n" +
 	"\n" +
-	"StartTopic\x12\x1a.node.v1.StartTopicRequest\x1a\x1b.node.v1.StartTopicResponse\"\x00B6Z4github.com/logd-io/logd/internal/wire/node/v1;nodev1b\x06proto3"
+	"StartTopic\x12\x1a.node.v1.StartTopicRequest\x1a\x1b.node.v1.StartTopicResponse\"\x00\x12<\n" +
+	"\bDescribe\x12\x18.node.v1.DescribeRequest\x1a\x14.node.v1.Description\"\x00B6Z4github.com/logd-io/logd/internal/wire/node/v1;nodev1b\x06proto3"
 
 var (
 	file_node_v1_mirror_proto_rawDescOnce sync.Once
@@ -2157,6 +2153,7 @@ var file_node_v1_mirror_proto_goTypes = []any{
 	nil,                          // 27: node.v1.ReadRequest.CleansEntry
 	nil,                          // 28: node.v1.CopyRequest.CleansEntry
 	(*OpenTransaction)(nil),      // 29: node.v1.OpenTransaction
+	(*TopicSettings)(nil),        // 30: node.v1.TopicSettings
 }
 var file_node_v1_mirror_proto_depIdxs = []int32{
 	20, // 0: node.v1.DescribeRequest.copied:type_name -> node.v1.DescribeRequest.CopiedEntry
@@ -2173,38 +2170,38 @@ var file_node_v1_mirror_proto_depIdxs = []int32{
 	23, // 11: node.v1.MirrorTopic.cursor_cleans:type_name -> node.v1.MirrorTopic.CursorCleansEntry
 	24, // 12: node.v1.MirrorTopic.cursor_commits:type_name -> node.v1.MirrorTopic.CursorCommitsEntry
 	29, // 13: node.v1.MirrorTopic.open:type_name -> node.v1.OpenTransaction
-	25, // 14: node.v1.ReadRequest.offsets:type_name -> node.v1.ReadRequest.OffsetsEntry
-	26, // 15: node.v1.ReadRequest.gaps:type_name -> node.v1.ReadRequest.GapsEntry
-	27, // 16: node.v1.ReadRequest.cleans:type_name -> node.v1.ReadRequest.CleansEntry
-	19, // 17: node.v1.ReadRequest.awaited:type_name -> node.v1.AwaitedTransaction
-	7,  // 18: node.v1.ReadResponse.topics:type_name -> node.v1.MirrorTopic
-	12, // 19: node.v1.ReadResponse.batches:type_name -> node.v1.MirrorBatch
-	29, // 20: node.v1.MirrorBatch.transaction:type_name -> node.v1.OpenTransaction
-	12, // 21: node.v1.CopyRequest.batches:type_name -> node.v1.MirrorBatch
-	28, // 22: node.v1.CopyRequest.cleans:type_name -> node.v1.CopyRequest.CleansEntry
-	29, // 23: node.v1.AwaitedTransaction.transaction:type_name -> node.v1.OpenTransaction
-	1,  // 24: node.v1.ReadRequest.GapsEntry.value:type_name -> node.v1.GapRule
-	2,  // 25: node.v1.Mirror.Describe:input_type -> node.v1.DescribeRequest
-	10, // 26: node.v1.Mirror.Read:input_type -> node.v1.ReadRequest
+	30, // 14: node.v1.MirrorTopic.settings:type_name -> node.v1.TopicSettings
+	30, // 15: node.v1.MirrorOrigin.settings:type_name -> node.v1.TopicSettings
+	25, // 16: node.v1.ReadRequest.offsets:type_name -> node.v1.ReadRequest.OffsetsEntry
+	26, // 17: node.v1.ReadRequest.gaps:type_name -> node.v1.ReadRequest.GapsEntry
+	27, // 18: node.v1.ReadRequest.cleans:type_name -> node.v1.ReadRequest.CleansEntry
+	19, // 19: node.v1.ReadRequest.awaited:type_name -> node.v1.AwaitedTransaction
+	7,  // 20: node.v1.ReadResponse.topics:type_name -> node.v1.MirrorTopic
+	12, // 21: node.v1.ReadResponse.batches:type_name -> node.v1.MirrorBatch
+	29, // 22: node.v1.MirrorBatch.transaction:type_name -> node.v1.OpenTransaction
+	12, // 23: node.v1.CopyRequest.batches:type_name -> node.v1.MirrorBatch
+	28, // 24: node.v1.CopyRequest.cleans:type_name -> node.v1.CopyRequest.CleansEntry
+	29, // 25: node.v1.AwaitedTransaction.transaction:type_name -> node.v1.OpenTransaction
+	1,  // 26: node.v1.ReadRequest.GapsEntry.value:type_name -> node.v1.GapRule
 	2,  // 27: node.v1.Mirror.DescribePages:input_type -> node.v1.DescribeRequest
 	10, // 28: node.v1.Mirror.ReadPages:input_type -> node.v1.ReadRequest
 	13, // 29: node.v1.Mirror.Copy:input_type -> node.v1.CopyRequest
 	15, // 30: node.v1.Mirror.ChangeLink:input_type -> node.v1.MirrorChangeRequest
 	15, // 31: node.v1.Mirror.ChangeCopies:input_type -> node.v1.MirrorChangeRequest
 	17, // 32: node.v1.Mirror.StartTopic:input_type -> node.v1.StartTopicRequest
-	4,  // 33: node.v1.Mirror.Describe:output_type -> node.v1.Description
-	11, // 34: node.v1.Mirror.Read:output_type -> node.v1.ReadResponse
-	4,  // 35: node.v1.Mirror.DescribePages:output_type -> node.v1.Description
-	11, // 36: node.v1.Mirror.ReadPages:output_type -> node.v1.ReadResponse
-	14, // 37: node.v1.Mirror.Copy:output_type -> node.v1.CopyResponse
-	16, // 38: node.v1.Mirror.ChangeLink:output_type -> node.v1.MirrorChangeResponse
-	16, // 39: node.v1.Mirror.ChangeCopies:output_type -> node.v1.MirrorChangeResponse
-	18, // 40: node.v1.Mirror.StartTopic:output_type -> node.v1.StartTopicResponse
-	33, // [33:41] is the sub-list for method output_type
-	25, // [25:33] is the sub-list for method input_type
-	25, // [25:25] is the sub-list for extension type_name
-	25, // [25:25] is the sub-list for extension extendee
-	0,  // [0:25] is the sub-list for field type_name
+	2,  // 33: node.v1.Mirror.Describe:input_type -> node.v1.DescribeRequest
+	4,  // 34: node.v1.Mirror.DescribePages:output_type -> node.v1.Description
+	11, // 35: node.v1.Mirror.ReadPages:output_type -> node.v1.ReadResponse
+	14, // 36: node.v1.Mirror.Copy:output_type -> node.v1.CopyResponse
+	16, // 37: node.v1.Mirror.ChangeLink:output_type -> node.v1.MirrorChangeResponse
+	16, // 38: node.v1.Mirror.ChangeCopies:output_type -> node.v1.MirrorChangeResponse
+	18, // 39: node.v1.Mirror.StartTopic:output_type -> node.v1.StartTopicResponse
+	4,  // 40: node.v1.Mirror.Describe:output_type -> node.v1.Description
+	34, // [34:41] is the sub-list for method output_type
+	27, // [27:34] is the sub-list for method input_type
+	27, // [27:27] is the sub-list for extension type_name
+	27, // [27:27] is the sub-list for extension extendee
+	0,  // [0:27] is the sub-list for field type_name
 }
 
 func init() { file_node_v1_mirror_proto_init() }

@@ -22,30 +22,25 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Mirror_Describe_FullMethodName      = "/node.v1.Mirror/Describe"
-	Mirror_Read_FullMethodName          = "/node.v1.Mirror/Read"
 	Mirror_DescribePages_FullMethodName = "/node.v1.Mirror/DescribePages"
 	Mirror_ReadPages_FullMethodName     = "/node.v1.Mirror/ReadPages"
 	Mirror_Copy_FullMethodName          = "/node.v1.Mirror/Copy"
 	Mirror_ChangeLink_FullMethodName    = "/node.v1.Mirror/ChangeLink"
 	Mirror_ChangeCopies_FullMethodName  = "/node.v1.Mirror/ChangeCopies"
 	Mirror_StartTopic_FullMethodName    = "/node.v1.Mirror/StartTopic"
+	Mirror_Describe_FullMethodName      = "/node.v1.Mirror/Describe"
 )
 
 // MirrorClient is the client API for Mirror service.
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 type MirrorClient interface {
-	// Describe returns the cluster's state, including everything acknowledged before the call.
-	Describe(ctx context.Context, in *DescribeRequest, opts ...grpc.CallOption) (*Description, error)
-	// Read sends records in the order of their positions, and waits at the end of the log.
-	// No message ends inside an atomic batch.
-	Read(ctx context.Context, in *ReadRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReadResponse], error)
-	// DescribePages is Describe for a state of any size. Later requests add to the maps of the
-	// first, and later responses add topics. A topic with the same id as the one before it
+	// DescribePages sends the cluster's state, including everything acknowledged before the call. Later requests add to
+	// the maps of the first, and later responses add topics. A topic with the same id as the one before it
 	// only adds consumers to that one. The responses follow once the caller has closed its side.
 	DescribePages(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[DescribeRequest, Description], error)
-	// ReadPages is Read for any number of topics. Later requests add offsets to the first.
+	// ReadPages sends records in the order of their positions, and waits at the end of the log.
+	// No message ends inside an atomic batch. Later requests add offsets to the first.
 	// The records follow once the caller has closed its side.
 	ReadPages(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ReadRequest, ReadResponse], error)
 	// Copy appends, in one entry, the batches that the copies lack. It fails if a batch would
@@ -57,6 +52,8 @@ type MirrorClient interface {
 	ChangeCopies(ctx context.Context, in *MirrorChangeRequest, opts ...grpc.CallOption) (*MirrorChangeResponse, error)
 	// StartTopic sets the next offset of an empty or missing topic.
 	StartTopic(ctx context.Context, in *StartTopicRequest, opts ...grpc.CallOption) (*StartTopicResponse, error)
+	// Only the programs of protocol 5 call it. It is DescribePages with one page in each direction.
+	Describe(ctx context.Context, in *DescribeRequest, opts ...grpc.CallOption) (*Description, error)
 }
 
 type mirrorClient struct {
@@ -67,38 +64,9 @@ func NewMirrorClient(cc grpc.ClientConnInterface) MirrorClient {
 	return &mirrorClient{cc}
 }
 
-func (c *mirrorClient) Describe(ctx context.Context, in *DescribeRequest, opts ...grpc.CallOption) (*Description, error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(Description)
-	err := c.cc.Invoke(ctx, Mirror_Describe_FullMethodName, in, out, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
-
-func (c *mirrorClient) Read(ctx context.Context, in *ReadRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReadResponse], error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Mirror_ServiceDesc.Streams[0], Mirror_Read_FullMethodName, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	x := &grpc.GenericClientStream[ReadRequest, ReadResponse]{ClientStream: stream}
-	if err := x.ClientStream.SendMsg(in); err != nil {
-		return nil, err
-	}
-	if err := x.ClientStream.CloseSend(); err != nil {
-		return nil, err
-	}
-	return x, nil
-}
-
-// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
-type Mirror_ReadClient = grpc.ServerStreamingClient[ReadResponse]
-
 func (c *mirrorClient) DescribePages(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[DescribeRequest, Description], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Mirror_ServiceDesc.Streams[1], Mirror_DescribePages_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Mirror_ServiceDesc.Streams[0], Mirror_DescribePages_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -111,7 +79,7 @@ type Mirror_DescribePagesClient = grpc.BidiStreamingClient[DescribeRequest, Desc
 
 func (c *mirrorClient) ReadPages(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ReadRequest, ReadResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Mirror_ServiceDesc.Streams[2], Mirror_ReadPages_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Mirror_ServiceDesc.Streams[1], Mirror_ReadPages_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -162,20 +130,26 @@ func (c *mirrorClient) StartTopic(ctx context.Context, in *StartTopicRequest, op
 	return out, nil
 }
 
+func (c *mirrorClient) Describe(ctx context.Context, in *DescribeRequest, opts ...grpc.CallOption) (*Description, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Description)
+	err := c.cc.Invoke(ctx, Mirror_Describe_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // MirrorServer is the server API for Mirror service.
 // All implementations must embed UnimplementedMirrorServer
 // for forward compatibility.
 type MirrorServer interface {
-	// Describe returns the cluster's state, including everything acknowledged before the call.
-	Describe(context.Context, *DescribeRequest) (*Description, error)
-	// Read sends records in the order of their positions, and waits at the end of the log.
-	// No message ends inside an atomic batch.
-	Read(*ReadRequest, grpc.ServerStreamingServer[ReadResponse]) error
-	// DescribePages is Describe for a state of any size. Later requests add to the maps of the
-	// first, and later responses add topics. A topic with the same id as the one before it
+	// DescribePages sends the cluster's state, including everything acknowledged before the call. Later requests add to
+	// the maps of the first, and later responses add topics. A topic with the same id as the one before it
 	// only adds consumers to that one. The responses follow once the caller has closed its side.
 	DescribePages(grpc.BidiStreamingServer[DescribeRequest, Description]) error
-	// ReadPages is Read for any number of topics. Later requests add offsets to the first.
+	// ReadPages sends records in the order of their positions, and waits at the end of the log.
+	// No message ends inside an atomic batch. Later requests add offsets to the first.
 	// The records follow once the caller has closed its side.
 	ReadPages(grpc.BidiStreamingServer[ReadRequest, ReadResponse]) error
 	// Copy appends, in one entry, the batches that the copies lack. It fails if a batch would
@@ -187,6 +161,8 @@ type MirrorServer interface {
 	ChangeCopies(context.Context, *MirrorChangeRequest) (*MirrorChangeResponse, error)
 	// StartTopic sets the next offset of an empty or missing topic.
 	StartTopic(context.Context, *StartTopicRequest) (*StartTopicResponse, error)
+	// Only the programs of protocol 5 call it. It is DescribePages with one page in each direction.
+	Describe(context.Context, *DescribeRequest) (*Description, error)
 	mustEmbedUnimplementedMirrorServer()
 }
 
@@ -197,12 +173,6 @@ type MirrorServer interface {
 // pointer dereference when methods are called.
 type UnimplementedMirrorServer struct{}
 
-func (UnimplementedMirrorServer) Describe(context.Context, *DescribeRequest) (*Description, error) {
-	return nil, status.Error(codes.Unimplemented, "method Describe not implemented")
-}
-func (UnimplementedMirrorServer) Read(*ReadRequest, grpc.ServerStreamingServer[ReadResponse]) error {
-	return status.Error(codes.Unimplemented, "method Read not implemented")
-}
 func (UnimplementedMirrorServer) DescribePages(grpc.BidiStreamingServer[DescribeRequest, Description]) error {
 	return status.Error(codes.Unimplemented, "method DescribePages not implemented")
 }
@@ -220,6 +190,9 @@ func (UnimplementedMirrorServer) ChangeCopies(context.Context, *MirrorChangeRequ
 }
 func (UnimplementedMirrorServer) StartTopic(context.Context, *StartTopicRequest) (*StartTopicResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method StartTopic not implemented")
+}
+func (UnimplementedMirrorServer) Describe(context.Context, *DescribeRequest) (*Description, error) {
+	return nil, status.Error(codes.Unimplemented, "method Describe not implemented")
 }
 func (UnimplementedMirrorServer) mustEmbedUnimplementedMirrorServer() {}
 func (UnimplementedMirrorServer) testEmbeddedByValue()                {}
@@ -241,35 +214,6 @@ func RegisterMirrorServer(s grpc.ServiceRegistrar, srv MirrorServer) {
 	}
 	s.RegisterService(&Mirror_ServiceDesc, srv)
 }
-
-func _Mirror_Describe_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(DescribeRequest)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(MirrorServer).Describe(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: Mirror_Describe_FullMethodName,
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(MirrorServer).Describe(ctx, req.(*DescribeRequest))
-	}
-	return interceptor(ctx, in, info, handler)
-}
-
-func _Mirror_Read_Handler(srv interface{}, stream grpc.ServerStream) error {
-	m := new(ReadRequest)
-	if err := stream.RecvMsg(m); err != nil {
-		return err
-	}
-	return srv.(MirrorServer).Read(m, &grpc.GenericServerStream[ReadRequest, ReadResponse]{ServerStream: stream})
-}
-
-// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
-type Mirror_ReadServer = grpc.ServerStreamingServer[ReadResponse]
 
 func _Mirror_DescribePages_Handler(srv interface{}, stream grpc.ServerStream) error {
 	return srv.(MirrorServer).DescribePages(&grpc.GenericServerStream[DescribeRequest, Description]{ServerStream: stream})
@@ -357,6 +301,24 @@ func _Mirror_StartTopic_Handler(srv interface{}, ctx context.Context, dec func(i
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Mirror_Describe_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DescribeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MirrorServer).Describe(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Mirror_Describe_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MirrorServer).Describe(ctx, req.(*DescribeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Mirror_ServiceDesc is the grpc.ServiceDesc for Mirror service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -364,10 +326,6 @@ var Mirror_ServiceDesc = grpc.ServiceDesc{
 	ServiceName: "node.v1.Mirror",
 	HandlerType: (*MirrorServer)(nil),
 	Methods: []grpc.MethodDesc{
-		{
-			MethodName: "Describe",
-			Handler:    _Mirror_Describe_Handler,
-		},
 		{
 			MethodName: "Copy",
 			Handler:    _Mirror_Copy_Handler,
@@ -384,13 +342,12 @@ var Mirror_ServiceDesc = grpc.ServiceDesc{
 			MethodName: "StartTopic",
 			Handler:    _Mirror_StartTopic_Handler,
 		},
+		{
+			MethodName: "Describe",
+			Handler:    _Mirror_Describe_Handler,
+		},
 	},
 	Streams: []grpc.StreamDesc{
-		{
-			StreamName:    "Read",
-			Handler:       _Mirror_Read_Handler,
-			ServerStreams: true,
-		},
 		{
 			StreamName:    "DescribePages",
 			Handler:       _Mirror_DescribePages_Handler,

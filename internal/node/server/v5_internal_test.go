@@ -1,4 +1,4 @@
-package call
+package server
 
 import (
 	"testing"
@@ -11,10 +11,10 @@ import (
 
 func TestOnePageIsCompleteOrRefused(t *testing.T) {
 	for rows := range 20 {
-		plan, err := OnePage("logd backup", 100, func(w *pages.Writer[nodev1.BackupPlan]) error {
+		d, err := onePage(100, func(w *pages.Writer[nodev1.Description]) error {
 			for range rows {
 				page := w.Page(8)
-				page.Consumers = append(page.Consumers, make([]byte, 8))
+				page.Addresses = append(page.Addresses, "node1:80")
 			}
 			return nil
 		})
@@ -23,6 +23,6 @@ func TestOnePageIsCompleteOrRefused(t *testing.T) {
 			continue
 		}
 		require.NoError(t, err)
-		require.Len(t, plan.GetConsumers(), rows)
+		require.Len(t, d.GetAddresses(), rows)
 	}
 }
