@@ -11,6 +11,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/consensus/future"
 	"github.com/logd-io/logd/internal/replica/leader/lead"
 	"github.com/logd-io/logd/internal/replica/leader/upkeep"
+	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
 )
@@ -32,7 +33,9 @@ func (e *engine) loops() []func(context.Context, lead.Node) {
 }
 
 func (s *shared) limitsLoop() upkeep.Limits {
-	return upkeep.Limits{Wanted: s.wantedLimits, Logger: s.logger}
+	// An old format stores fewer limits, and an entry with more would switch it.
+	wanted := func() entry.Limits { return s.wantedLimits().InFormat(s.topics.Format()) }
+	return upkeep.Limits{Wanted: wanted, Logger: s.logger}
 }
 
 var _ lead.Node = (*engine)(nil)
