@@ -320,7 +320,7 @@ func hasValidSpread(p *record.Part) bool {
 
 func hasValidCondition(p *record.Part) bool {
 	c := p.If
-	// The ids of partitions come only with IsWhole, by which the gate knows them.
+	// The ids of partitions come only with IsWhole, by which NeededFormat knows them.
 	fitsScope := c.PartitionID == 0 && c.Found.PartitionID == 0
 	if c.IsWhole {
 		fitsScope = p.HasOneKey()
