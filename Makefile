@@ -139,7 +139,7 @@ LONGEST = $(if $(filter ./...,$(PKG)),./internal/replica ./internal/replica/sim 
 E2E = /test/(e2e|soak)$$
 
 # The packages whose tests start clusters, and take longest.
-SLOW = /test/|/internal/replica$$|/replica/sim$$|/pkg/devcluster|/pkg/agent$$|/pkg/mirror$$|/cmd/logd$$
+SLOW = /test/|/cmd/internal/deletions|/internal/replica$$|/replica/sim$$|/pkg/devcluster|/pkg/agent$$|/pkg/mirror$$|/cmd/logd$$
 check: ## build, vet and test the quick packages, in under two minutes
 	$(GO) build ./...
 	$(GO) vet ./...
@@ -288,7 +288,7 @@ sim: ## simulate replication in virtual time and check every step (SIM_FROM=700 
 		SIM_TRACES=$(abspath $(SIM_TRACES)) $(BIN)/sim.test -test.run '^TestSim$$' -test.timeout 0
 
 deletions: ## change all settings at random, and check each deletion against a model (DELETIONS_FROM=1, DELETIONS_SEEDS=200)
-	$(GO) test -v -vet off -count 1 -timeout 115m ./test/deletions -from $(or $(DELETIONS_FROM),1) -seeds $(or $(DELETIONS_SEEDS),200)
+	$(GO) test -v -vet off -count 1 -timeout 115m ./cmd/internal/deletions -from $(or $(DELETIONS_FROM),1) -seeds $(or $(DELETIONS_SEEDS),200)
 
 salvage: ## corrupt each entry of a single server's log, and check what logd recover saves
 	SALVAGE_SEED=0 $(TEST) -run '^TestSalvageSweep' ./internal/replica/offline

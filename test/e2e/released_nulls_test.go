@@ -91,13 +91,13 @@ func (w *world) requireNullKeys() {
 		read := map[string]string{}
 		for line := range bytes.Lines(w.logdJSON("consume", "-address", w.proxy.Addr, "-topic", name, "-from", "earliest")) {
 			var r struct {
-				Key, Value string
+				Key, Value struct{ Text string }
 				Tombstone  bool
 			}
 			require.NoError(w.t, json.Unmarshal(line, &r))
-			read[r.Key] = r.Value
+			read[r.Key.Text] = r.Value.Text
 			if r.Tombstone {
-				delete(read, r.Key)
+				delete(read, r.Key.Text)
 			}
 		}
 		require.Equal(w.t, storedNullKeys, read, name)

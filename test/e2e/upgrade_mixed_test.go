@@ -125,7 +125,7 @@ func commandSteps(prefix string) [][2]string {
 		{"topic set -retain-age 48h -compression zstd @stock", ""},
 		{"topic describe -format json @stock", `"retain_seconds": ?172800`},
 		{"topic list", "@stock"},
-		{"produce -topic @stock -key tea green", ""},
+		{"produce -topic @stock -record-key tea green", ""},
 		{"key get -topic @stock tea", "^green"},
 		{"key delete -topic @stock tea", ""},
 		{"topic compact @stock", ""},
@@ -162,8 +162,8 @@ func TestUpgradeLatestCommands(t *testing.T) {
 			const stopAtThird = `read -r value; echo "$value"; [ "$value" != third ] || kill $PPID`
 			require.Contains(m.t, m.viaProxy(programs, "work", "-topic", prefix+"mail", "-queue", "send", "--", "/bin/sh", "-c", stopAtThird), "third")
 		}
+		require.Contains(m.t, m.viaProxy(m.programs, "status", "-admin", m.Nodes[0].Admin), "node1")
 		for _, step := range [][2]string{
-			{"status", "node1"},
 			{"members", "node1"},
 			{"operator raft list-peers", "node1"},
 			{"operator autopilot state", "node1"},
