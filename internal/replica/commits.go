@@ -30,9 +30,6 @@ func (r *Replica) DeleteGroup(ctx context.Context, d entry.GroupDeletion) (machi
 	if e == nil {
 		return 0, &NotLeaderError{}
 	}
-	if v, err := e.guardDeletion(ctx, &d); err != nil || v != machine.Accepted {
-		return v, err
-	}
 	hasBegun := false
 	for data := range d.Entries {
 		switch v, err := e.proposeForGroup(ctx, data, d.String()); {
@@ -45,35 +42,6 @@ func (r *Replica) DeleteGroup(ctx context.Context, d entry.GroupDeletion) (machi
 		}
 	}
 	return machine.Accepted, nil
-}
-
-// guardDeletion gives a deletion the form of an expiry. In format 4, only that form makes the state machine check again who
-// has moved each cursor last.
-func (e *engine) guardDeletion(ctx context.Context, d *entry.GroupDeletion) (machine.Verdict, error) {
-	g, _, err := e.topics.Consumers.Group(d.Name)
-	switch {
-	case err != nil:
-		return 0, err
-	case g.Version != d.Version:
-		return machine.Stale, nil
-	case d.IdleBefore != 0, len(d.Topics) == 0:
-		return machine.Accepted, nil
-	case g.MemberCount > 0:
-		// An expiry would be refused, and is not needed: while a group has members, native calls cannot change its cursors.
-		return machine.Accepted, nil
-	}
-	d.IdleBefore = entry.AnyIdleTime
-	if g.ActiveAt != 0 {
-		return machine.Accepted, nil
-	}
-	// After a restore or a promotion the group has no time of activity, without which the state machine refuses an expiry.
-	v, err := e.changeGroup(ctx, entry.GroupChange{Name: d.Name, Version: g.Version, GroupHead: g.GroupHead})
-	if err != nil || v != machine.Accepted {
-		return v, err
-	}
-	g, _, err = e.topics.Consumers.Group(d.Name)
-	d.Version = g.Version
-	return machine.Accepted, err
 }
 
 // proposeForGroup also works while the disk is below its reserve, so that consumers go on.

@@ -40,7 +40,7 @@ func TestGroupsCommitWhileDisksAreLow(t *testing.T) {
 	})
 }
 
-// A restore brings a group's cursors without the group, and so without the time that the state machine needs to check their owner.
+// A restore brings a group's cursors without the group.
 func TestDeletingARestoredGroupSparesANativeCursor(t *testing.T) {
 	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {

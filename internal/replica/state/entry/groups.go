@@ -225,8 +225,8 @@ func decodeGroup(body []byte) (Control, error) {
 	return Control{Group: g}, nil
 }
 
-// AnyIdleTime is a GroupDeletion.IdleBefore that every group with a known time of activity meets. A client's deletion has it,
-// so that the state machine spares a cursor which a native call has moved since the leader's check, as it does in an expiry.
+// AnyIdleTime is a GroupDeletion.IdleBefore that every group with a known time of activity meets. Leaders up to v0.5.0
+// gave it to a client's deletion, since format 4 spares a cursor that a native call has moved only in an expiry.
 const AnyIdleTime = math.MaxInt64
 
 // GroupDeletion deletes some of a group's cursors, and perhaps the group.

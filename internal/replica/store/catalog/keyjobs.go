@@ -1,13 +1,6 @@
 package catalog
 
-import (
-	"errors"
-
-	"github.com/logd-io/logd/internal/wire/record"
-)
-
-// ErrPinsNotIndexed refuses a search among pinned records in format 3, whose key files lack them.
-var ErrPinsNotIndexed = errors.New("the index lacks pinned records")
+import "github.com/logd-io/logd/internal/wire/record"
 
 // KeyOffsets is a page of the offsets at which a key may have jobs.
 type KeyOffsets struct {
@@ -17,7 +10,7 @@ type KeyOffsets struct {
 }
 
 // OffsetsOfKey looks at up to n rows of a key from an offset on, as queues see the topic: with pinned records, and with those that
-// a tombstone has deleted. It reads no record, so an offset may be unpinned by now. Its errors are those of ReadKey, and ErrPinsNotIndexed.
+// a tombstone has deleted. It reads no record, so an offset may be unpinned by now. Its errors are those of ReadKey.
 func (ks *Keys) OffsetsOfKey(id uint64, key []byte, from record.Offset, n int) (page KeyOffsets, _ error) {
 	err := ks.withKeys(id, func(readable *topicKeys) error {
 		k := *readable // withKeys compares the floor of the original
@@ -42,9 +35,6 @@ func (ks *Keys) OffsetsOfKey(id uint64, key []byte, from record.Offset, n int) (
 
 // checkPinsIndexed returns an error if a search could miss a pinned record.
 func (k *topicKeys) checkPinsIndexed() error {
-	if !k.Keys.CoversPins() {
-		return ErrPinsNotIndexed
-	}
 	for range k.view.Unindexed(&k.Topic) {
 		return ErrNotIndexed
 	}

@@ -1,7 +1,6 @@
 package catalog
 
 import (
-	"errors"
 
 	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/wire/record"
@@ -49,18 +48,14 @@ func (ks *Keys) VersionsOfKey(topic string, key []byte, since record.Position) (
 	return versions, end, err
 }
 
-// withIndexedPins returns a copy of k that also finds pinned records. In format 3 the index lacks them, and k stays as it is.
+// withIndexedPins returns a copy of k that also finds pinned records.
 func (k *topicKeys) withIndexedPins() (*topicKeys, error) {
 	if !k.HasPins() {
 		return k, nil
 	}
-	err := k.checkPinsIndexed()
-	if errors.Is(err, ErrPinsNotIndexed) {
-		return k, nil
-	}
 	pinned := *k // withScope compares the floor of the original
 	pinned.Topic = k.WithPins()
-	return &pinned, err
+	return &pinned, k.checkPinsIndexed()
 }
 
 // MayLackTombstone reports whether another partition than t may have had a tombstone for a key of t after a position, which a
