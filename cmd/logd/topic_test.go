@@ -122,7 +122,7 @@ func TestTopicCommands(t *testing.T) {
 }
 
 func TestTopicUsageAndVersionErrors(t *testing.T) {
-	old := shell{t, []string{"LOGD_ADDR=" + serve(t, func(srv *grpc.Server) { nodev1.RegisterNodeServer(srv, &fakeBackupNode{}) })}}
+	old := shell{t, []string{"LOGD_ADDR=" + serve(t, func(*grpc.Server) {})}}
 	for _, line := range []string{
 		"produce -topic= x", "produce -expected-offset 0 x", "consume -topic a/b", "topic create", "topic delete a b",
 		"topic describe ..", "topic set a", "bench produce -topics 2", "bench consume -topic a,",

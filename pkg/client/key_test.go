@@ -120,9 +120,11 @@ func TestReadsByKeyFollowAScanInOneTopic(t *testing.T) {
 		}()
 		s.respond(&logv1.ReadKeyResponse{TopicId: 7, More: true, Next: 50})
 		s.respond(errUnavailable)
-		read := s.respond(&logv1.ReadKeyResponse{TopicId: 7, More: true, Next: 61, DeletedBefore: 60, Records: []*logv1.Record{{Offset: 60}}}).(*logv1.ReadKeyRangeRequest)
-		last := <-s.calls
+		resumed := <-s.calls
+		read := resumed.req.(*logv1.ReadKeyRangeRequest)
 		require.Equal(s, []uint64{7, 50}, []uint64{read.TopicId, read.Offset})
+		resumed.response <- &logv1.ReadKeyResponse{TopicId: 7, More: true, Next: 61, DeletedBefore: 60, Records: []*logv1.Record{{Offset: 60}}}
+		last := <-s.calls
 		last.response <- &logv1.ReadKeyResponse{DeletedBefore: 60}
 		s.respond(&logv1.GetKeyResponse{TopicId: 7, ScanBefore: 90})
 		get := s.respond(&logv1.GetKeyResponse{Record: record(0)}).(*logv1.GetKeyRequest)

@@ -68,8 +68,7 @@ func Cursor(ctx context.Context, connect *cli.Connect, o CursorOptions) error {
 		return err
 	}
 	defer leader.Close()
-	p := newCursorPrinter(connect, o)
-	p.leader = leader
+	p := newCursorPrinter(connect, leader, o)
 	if hasWork, err := p.findStopOffset(ctx); err != nil || !hasWork {
 		return err
 	}
@@ -83,8 +82,8 @@ func Cursor(ctx context.Context, connect *cli.Connect, o CursorOptions) error {
 	return err
 }
 
-func newCursorPrinter(connect *cli.Connect, o CursorOptions) *cursorPrinter {
-	return &cursorPrinter{CursorOptions: o, connect: connect, out: &output{w: o.Out, stream: cli.OutputStream(o.Out), delivered: spans{}}}
+func newCursorPrinter(connect *cli.Connect, leader *leaderconn.Client, o CursorOptions) *cursorPrinter {
+	return &cursorPrinter{CursorOptions: o, connect: connect, leader: leader, out: &output{w: o.Out, stream: cli.OutputStream(o.Out), delivered: spans{}}}
 }
 
 // findStopOffset sets p.stopOffset, and returns whether there may be records to print. It creates the cursor if it is missing.

@@ -17,13 +17,13 @@ import (
 func TestACursorEndsWhenARewindLeavesNothingToPrint(t *testing.T) {
 	cluster := clustertest.Start(t, func(o *devcluster.Options) { o.Nodes = 1 })
 	connect := &cli.Connect{Address: cluster.Proxy(), Timeout: time.Minute}
-	c, err := connect.Dial()
+	c, err := connect.DialLeader()
 	require.NoError(t, err)
 	defer c.Close()
 	topic := c.Topic("t")
 	_, err = topic.Produce(t.Context(), &logv1.Record{Value: []byte("a")})
 	require.NoError(t, err)
-	p := newCursorPrinter(connect, CursorOptions{Consumer: record.Consumer{Topic: "t", Name: "c"}})
+	p := newCursorPrinter(connect, c, CursorOptions{Consumer: record.Consumer{Topic: "t", Name: "c"}})
 	p.cursor = topic.Cursor("c")
 	hasWork, err := p.findStopOffset(t.Context())
 	require.NoError(t, err)

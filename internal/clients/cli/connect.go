@@ -11,6 +11,7 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -50,6 +51,7 @@ type Connect struct {
 
 	readToken sync.Once // replaces Token and sets tokenErr
 	tokenErr  error
+	lastTLS   atomic.Pointer[tls.Config]
 }
 
 // Certs holds the flags for TLS.
@@ -103,7 +105,19 @@ func ConnectFlags(fs *flag.FlagSet, env Env, address string) *Connect {
 }
 
 // TLS loads the files for gRPC. It returns nil if there are none, for plaintext.
-func (c *Connect) TLS() (*tls.Config, error) { return c.load(tlsconf.ALPNgRPC) }
+//
+// A long-running command calls it for each new connection, and so gets a renewed certificate. If the files do not load again,
+// as in the middle of a renewal or from a pipe, the last configuration stays.
+func (c *Connect) TLS() (*tls.Config, error) {
+	conf, err := c.load(tlsconf.ALPNgRPC)
+	if last := c.lastTLS.Load(); err != nil && last != nil {
+		return last, nil
+	}
+	if err == nil {
+		c.lastTLS.Store(conf)
+	}
+	return conf, err
+}
 
 // load loads the files for a connection with the protocol alpn. If alpn is empty, the protocol is
 // not negotiated.

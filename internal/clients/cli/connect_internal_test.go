@@ -2,11 +2,14 @@ package cli
 
 import (
 	"math/rand/v2"
+	"os"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil/tlstest"
 	"github.com/logd-io/logd/pkg/client"
+	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
 func TestAddressAndCredentialsChooseTheTransport(t *testing.T) {
@@ -44,4 +47,19 @@ func FuzzSplitScheme(f *testing.F) {
 			require.NoError(t, err)
 		}
 	})
+}
+
+func TestANewConnectionKeepsTheCertificateIfItsFilesAreGone(t *testing.T) {
+	files := tlstest.NewCA(t, "test").Files(t, tlsconf.RoleAdmin, "you")
+	certs := Certs{CACert: files.CA, Cert: files.Cert, Key: files.Key}
+	connect := &Connect{Certs: certs}
+	loaded, err := connect.TLS()
+	require.NoError(t, err)
+	require.NoError(t, os.Remove(files.Key))
+
+	again, err := connect.TLS()
+	require.NoError(t, err)
+	require.Same(t, loaded, again)
+	_, err = (&Connect{Certs: certs}).TLS()
+	require.Error(t, err)
 }
