@@ -21,6 +21,7 @@ import (
 	"github.com/logd-io/logd/internal/clients/erase"
 	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"
 	"github.com/logd-io/logd/pkg/devcluster/clustertest"
 )
@@ -97,12 +98,12 @@ func TestEraseFindsLettersBehindADeletedTopic(t *testing.T) {
 	require.Empty(t, admin.ok("consume -topic t.dead.dead"))
 }
 
-// connToOlderEraser drops the field of GetErasure that a released leader does not know.
-type connToOlderEraser struct{ grpc.ClientConnInterface }
+// connWithoutLetters refuses to tell which dead letters are a topic's own.
+type connWithoutLetters struct{ grpc.ClientConnInterface }
 
-func (c connToOlderEraser) Invoke(ctx context.Context, method string, req, reply any, opts ...grpc.CallOption) error {
-	if r, ok := req.(*logv1.GetErasureRequest); ok {
-		req = &logv1.GetErasureRequest{ErasureId: r.GetErasureId()}
+func (c connWithoutLetters) Invoke(ctx context.Context, method string, req, reply any, opts ...grpc.CallOption) error {
+	if r, ok := req.(*logv1.GetErasureRequest); ok && r.GetTopic() != "" {
+		return apierr.PermissionDenied{Why: "the test denies it"}
 	}
 	return c.ClientConnInterface.Invoke(ctx, method, req, reply, opts...)
 }
@@ -110,8 +111,8 @@ func (c connToOlderEraser) Invoke(ctx context.Context, method string, req, reply
 func TestEraseTakesNoLetterOfAnEarlierTopic(t *testing.T) {
 	c, user, admin := oneNode(t)
 	api, ctx := clustertest.Dial(t, c), t.Context()
-	eraseWithOlderLeader := func(offset uint64) error {
-		cluster := &erase.Cluster{Conn: connToOlderEraser{api.Conn()}, Timeout: time.Minute}
+	eraseUninformed := func(offset uint64) error {
+		cluster := &erase.Cluster{Conn: connWithoutLetters{api.Conn()}, Timeout: time.Minute}
 		plan, err := cluster.Find(ctx, erase.Selection{Topic: "t", Offsets: erase.Offsets{{First: offset, Next: offset + 1}}})
 		require.NoError(t, err)
 		_, err = plan.Run(ctx)
@@ -125,7 +126,7 @@ func TestEraseTakesNoLetterOfAnEarlierTopic(t *testing.T) {
 	user.ok("produce -topic t old0 old1 old2 old3")
 	giveUpJobs(t, api.Topic("t").Queue("q"), 4)
 	admin.ok("topic trim -before latest t")
-	require.NoError(t, eraseWithOlderLeader(3))
+	require.NoError(t, eraseUninformed(3))
 	requireLetters("old0 old1 old2")
 
 	admin.ok("topic delete t")
@@ -135,7 +136,7 @@ func TestEraseTakesNoLetterOfAnEarlierTopic(t *testing.T) {
 	admin.ok("queue delete -topic t q")
 	_, err := logv1.NewTopicsClient(api.Conn()).Erase(ctx, &logv1.EraseRequest{Topic: "t", Ranges: []*logv1.OffsetRange{{Next: 1}}})
 	require.NoError(t, err)
-	require.ErrorContains(t, eraseWithOlderLeader(0), "-topic t.dead -offset 0,4")
+	require.ErrorContains(t, eraseUninformed(0), "-topic t.dead -offset 0,4")
 	for range 2 { // the placeholder's position tells the letters apart
 		admin.ok("erase -topic t -offset 0")
 		requireLetters("old0 old1 old2 new1")
