@@ -37,7 +37,7 @@ func From(err error) (info Info, ok bool) {
 				info.Reason = Reason(d.GetReason())
 				info.Metadata = d.GetMetadata()
 				ok = true
-				// A node sends this reason as INVALID, for the sake of released proxies: see AsInvalid.
+				// A node of v0.5.0 sends this reason as INVALID: see AsInvalid.
 				if newer := Reason(info.Metadata[KeyReason]); newer == ReasonRequestIDReused {
 					info.Reason = newer
 				}

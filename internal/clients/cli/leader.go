@@ -5,7 +5,6 @@ import (
 	"context"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/connectivity"
 
 	"github.com/logd-io/logd/internal/clients/leaderconn"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -31,19 +30,6 @@ func (c *Connect) FindLeader(ctx context.Context, opts ...grpc.DialOption) (*lea
 		return nil, err
 	}
 	return leader, nil
-}
-
-// DialForWrites returns a client of the present leader, or of a proxy.
-func (c *Connect) DialForWrites(ctx context.Context) (*client.Client, error) {
-	leader, err := c.FindLeader(ctx)
-	if err != nil {
-		return nil, err
-	}
-	go func() { // ends when the caller closes the client
-		leader.Conn().WaitForStateChange(context.WithoutCancel(ctx), connectivity.Idle)
-		_ = leader.Close()
-	}()
-	return leader.Client, nil
 }
 
 // ToLeader is leaderconn.Client.Do on a new client.

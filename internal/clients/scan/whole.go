@@ -116,7 +116,7 @@ func (w *Whole) stream(ctx context.Context, req *logv1.TopicConsumeRequest, each
 	err := w.Source(ctx, req, func(response []byte) error {
 		step = w.decode(step, response)
 		if step.Bookmark == "" {
-			// A released server has ignored the range, which it does only on a topic with one partition.
+			// The server has ignored the range, and sends a plain stream of a topic with one partition.
 			stopped = apierr.TopicNotFound{Topic: w.Topic, Why: "the topic with several partitions was deleted"}
 			return ErrStop
 		}
