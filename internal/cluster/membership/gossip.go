@@ -207,6 +207,7 @@ func open(cfg Config, sw switches) (_ *Gossip, err error) {
 		m.unregister(cfg.Registerer)
 		return nil, err
 	}
+	tr.receive()
 	g.refresh()
 	return g, nil
 }

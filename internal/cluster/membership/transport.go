@@ -77,9 +77,15 @@ func listen(ip net.IP, port int, logger *log.Logger) (*transport, error) {
 	}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.dials, t.cancelDials = context.WithCancel(t.ctx)
+	return t, nil
+}
+
+// receive begins to pass on what the sockets have received. Call it only once memberlist has declared this member alive. After a
+// restart, the others still gossip about it. If such a message overtakes that declaration, memberlist keeps the member as dead,
+// then forgets it, and panics at the next change of its tags.
+func (t *transport) receive() {
 	t.readers.Go(t.passStreams) // both end with their sockets; Shutdown waits for them
 	t.readers.Go(t.passPackets)
-	return t, nil
 }
 
 func bindBoth(ip net.IP, port int) (*net.TCPListener, *net.UDPConn, error) {

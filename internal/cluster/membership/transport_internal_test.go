@@ -15,7 +15,19 @@ func newTestTransport(t *testing.T) *transport {
 	tr, err := listen(net.IPv4(127, 0, 0, 1), 0, log.New(io.Discard, "", 0))
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, tr.Shutdown()) })
+	tr.receive()
 	return tr
+}
+
+func TestWhatArrivesBeforeReceiveWaitsInTheSocket(t *testing.T) {
+	tr, err := listen(net.IPv4(127, 0, 0, 1), 0, log.New(io.Discard, "", 0))
+	require.NoError(t, err)
+	defer func() { require.NoError(t, tr.Shutdown()) }()
+	_, err = tr.WriteTo([]byte("early"), tr.udp.LocalAddr().String())
+	require.NoError(t, err)
+	tr.readers.Wait() // it would block if a reader ran
+	tr.receive()
+	require.Equal(t, "early", string((<-tr.PacketCh()).Buf))
 }
 
 // memberlist keeps a packet while the next is read, and panics on an empty one.
