@@ -12,6 +12,5 @@
 // change its configuration. Of the packages that use a Replica, only autopilot knows hashicorp/raft.
 //
 // It decodes records only to compare retries and to serve queues. It never asks gossip, never talks gRPC, and never
-// holds more than one log: several replicas may live in one process. It is
-// importable, but its API is not promised to other modules.
+// holds more than one log: several replicas may live in one process.
 package replica

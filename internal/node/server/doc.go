@@ -3,6 +3,4 @@
 //
 // This package accepts connections, admits calls and routes them. The handlers are in the packages below internal.
 // DESIGN.md has the layout, the invariants and the steps for a new RPC.
-//
-// Not promised to importers outside this repository.
 package server

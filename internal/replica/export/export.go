@@ -2,8 +2,6 @@
 // reads: records with their offsets and times, and checksums over all of it.
 //
 // It is a file format outside the replica's four layers, and never imports the leader layer. It reads all released versions.
-//
-// Not promised to importers outside this repository.
 package export
 
 import (

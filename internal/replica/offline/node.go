@@ -4,7 +4,7 @@
 // It is a tool outside the replica's four layers. It runs without Raft, and never imports the leader layer. It reads all formats.
 //
 // Open locks the directory, so that no node starts in it, and reads everything through an overlay:
-// only Rebuild, RebuildFrom, Unbind, Import and Restore write. Not promised to importers outside this repository.
+// only Rebuild, RebuildFrom, Unbind, Import and Restore write.
 package offline
 
 import (

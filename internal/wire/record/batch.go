@@ -174,7 +174,6 @@ func checkSized(rec []byte, limit int) (recordInfo, error) {
 		excess -= min(writerBytesIn(rec), MaxWriterBytes)
 	}
 	if excess > redriveOverhead || excess > 0 && Header(rec, HeaderOnlyQueue) == nil {
-		// Released proxies need the words "bytes, the limit is" to respond with HTTP status 413.
 		return recordInfo{}, tooLargeError{fmt.Errorf("the record has %d bytes, the limit is %d", len(rec), limit)}
 	}
 	return inspect(rec)

@@ -230,7 +230,7 @@ func (s *Service) describeTopic(t catalog.Topic) (*logv1.Topic, error) {
 		return nil, err
 	}
 	cursors, queues := s.Catalog.Consumers.Count(t.Name)
-	awaitsRecord := !t.IsCopy() && t.TombstonesAwaitRecord(s.Catalog.Format()) // a copy takes no record to end the wait
+	awaitsRecord := !t.IsCopy() && t.TombstonesAwaitRecord() // a copy takes no record to end the wait
 	return apiconf.Topic(t.Config, &logv1.Topic{
 		Name: t.Name, Id: t.ID, Lowest: uint64(e.Lowest), Next: uint64(t.Next), Undecided: uint64(t.Next - t.ReadEnd()),
 		Bytes: e.Bytes, StoredBytes: e.Stored, HeldBytes: e.Held, LastWrite: t.LastWrite,

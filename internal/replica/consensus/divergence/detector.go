@@ -1,5 +1,4 @@
 // Package divergence finds a node whose state differs from that of the majority (I17 in replica's DESIGN.md).
-// It belongs to the replica's consensus layer.
 package divergence
 
 import (

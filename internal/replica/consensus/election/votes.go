@@ -1,10 +1,9 @@
 // Package election keeps a node from electing a leader that lacks acknowledged records.
-// It belongs to the replica's consensus layer.
 //
 // Raft is safe as long as every node keeps what it acknowledged and how it voted. A node that was restored
 // from a snapshot of its machine does not. Frontiers records what each node had acknowledged, in memory and on
 // disk, Votes has the rules that use the frontiers, inquiry.go asks the other nodes, and force.go is the operator's
-// override. Not promised to importers outside this repository.
+// override.
 package election
 
 import (

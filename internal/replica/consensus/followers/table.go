@@ -1,7 +1,6 @@
 // Package followers holds what a leader knows of its followers from their responses: their logs, disks, speeds and
 // connections. From that it decides whether the cluster has space for more entries (disks.go), and which voter
-// should lead next (successors.go). It belongs to the replica's consensus layer. Not promised to importers outside
-// this repository.
+// should lead next (successors.go).
 package followers
 
 import (

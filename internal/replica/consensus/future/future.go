@@ -1,5 +1,5 @@
 // Package future waits for the futures of hashicorp/raft, and ends the wait if Raft forgets one (I13 in replica's
-// DESIGN.md). It belongs to the replica's consensus layer.
+// DESIGN.md).
 package future
 
 import (

@@ -1,6 +1,6 @@
 // Package raftlog rate-limits the lines that hashicorp/raft logs, since they may go to the same disk as the records.
 // Without it, Raft would log half a million lines about a peer that is down for a day, and errors about its own
-// shutdown. It belongs to the replica's consensus layer.
+// shutdown.
 package raftlog
 
 import (

@@ -3,7 +3,7 @@
 //
 // It also does more than the library's: a leader sends entries while it stores them (push.go) and keeps two
 // requests in flight to a follower that is far behind (stream.go), and the responses of followers carry remarks
-// (remarks.go). It belongs to the replica's consensus layer. Not promised to importers outside this repository.
+// (remarks.go).
 package raftnet
 
 import (

@@ -1,5 +1,5 @@
 // Package raftstore stores the log, the votes and the snapshots of hashicorp/raft in one commit
-// log. It belongs to the replica's consensus layer.
+// log.
 //
 // Invariants:
 //

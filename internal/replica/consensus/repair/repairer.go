@@ -3,8 +3,6 @@
 // A Scrubber reads everything on disk repeatedly, so that corruption is found while other nodes still have the
 // data. A Repairer repairs the corruption that any reader has found: entries, checkpoints, the term and vote, and
 // the offset index. It proves each replacement first. proof.go has the rules for data that no peer can prove.
-//
-// It belongs to the replica's consensus layer. Not promised to importers outside this repository.
 package repair
 
 import (

@@ -1,6 +1,6 @@
 // Package slowness decides whether a leader is so much slower than its followers that one of them should lead. Each
 // node measures itself (meter.go) and reports the result to its leader (report.go), which compares (judge.go). The
-// package does no I/O and reads no clock. It belongs to the replica's consensus layer.
+// package does no I/O and reads no clock.
 package slowness
 
 import (

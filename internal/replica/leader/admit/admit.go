@@ -1,5 +1,5 @@
 // Package admit decides whether a batch may enter the log, and gives it its final form. Every produce, acknowledgement
-// and commit of a cursor comes through here on its way to the batcher. It belongs to the replica's leader layer.
+// and commit of a cursor comes through here on its way to the batcher.
 //
 // The work is divided into passes, each with one concern and one file. Submitter.submit lists them in order. They do
 // what the state machine cannot: that has no index of keys, reads no records, and knows nothing of disks.

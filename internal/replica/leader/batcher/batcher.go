@@ -1,7 +1,5 @@
 // Package batcher packs the batches of many producers into Raft entries, and reports the outcome of each batch. It
 // makes all of the leader's checks for duplicates.
-//
-// It belongs to the replica's leader layer.
 package batcher
 
 import (

@@ -1,5 +1,4 @@
-// Package coordinator decides on the members, generations and assignments of Kafka's groups, while its node leads. It
-// belongs to the replica's leader layer. DESIGN.md has the invariants.
+// Package coordinator decides on the members, generations and assignments of Kafka's groups, while its node leads. DESIGN.md has the invariants.
 //
 // A group is named as its cursors are. A refusal is a *kafkaerr.Error. After any other error the call may have taken
 // effect, and the caller can repeat it, here or at the next leader.

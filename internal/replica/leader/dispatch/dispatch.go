@@ -3,8 +3,6 @@
 // The state machine alone knows and decides which records are leased or finished. This package picks them, and adds the state
 // that needs no Raft entry: when a lease expires, which stream owns a cursor, and which calls wait. It
 // forgets all of that when the node stops leading. DESIGN.md has the rules.
-//
-// It belongs to the replica's leader layer. Not promised to importers outside this repository.
 package dispatch
 
 import (

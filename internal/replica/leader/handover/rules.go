@@ -6,7 +6,7 @@
 //   - It is far slower than its followers (slowleader.go).
 //
 // The package chooses the moment and the successor, and Node.Transfer does the rest. Every node runs it, since
-// followers supply the reports. It belongs to the replica's leader layer.
+// followers supply the reports.
 package handover
 
 import (

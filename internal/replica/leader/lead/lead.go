@@ -1,4 +1,4 @@
-// Package lead is what a leader's loops need of their replica. It belongs to the replica's leader layer.
+// Package lead is what a leader's loops need of their replica.
 //
 // A loop is a function of a context and a Node. It runs on every node for as long as one run of Raft, and acts only while
 // Node.Term says that the node leads.

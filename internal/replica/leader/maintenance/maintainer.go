@@ -1,6 +1,6 @@
 // Package maintenance keeps a node's log short. It takes checkpoints, moves the start of the log past records that are
-// deleted or packed, and removes the segments before that start. It belongs to the replica's leader layer, beside the
-// packer whose work it completes, but each node runs it and decides for its own log.
+// deleted or packed, and removes the segments before that start. It lies beside the
+// packer, whose work it completes, but each node runs it and decides for its own log.
 //
 // The log can start only at a checkpoint, since a restart replays the entries after one.
 package maintenance

@@ -1,10 +1,8 @@
 // Package packer moves records from the log into packs, and keeps each node's files equal to the manifest, which is the
-// replicated list of packs. DESIGN.md has the rules. It belongs to the replica's leader layer.
+// replicated list of packs. DESIGN.md has the rules.
 //
 // The leader runs one task at a time (leader.go, plan.go). A task writes new files, the members fetch and verify them
 // (confirm.go), and a swap entry puts them into the manifest. Each node then removes the replaced files (keeper.go).
-//
-// Not promised to importers outside this repository.
 package packer
 
 import (

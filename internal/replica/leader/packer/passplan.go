@@ -14,7 +14,7 @@ import (
 func (l *leader) planPass(v *catalog.View, t *catalog.Topic, outdated map[string]record.TopicConfig, disk Disk) (_ passTopic, isDue bool) {
 	_, isAwaited := l.purge.passes[t.ID]
 	_, isStuck := l.keys.stuck[t.ID]
-	horizonLimit := t.HorizonLimit(l.Catalog.Format())
+	horizonLimit := t.HorizonLimit()
 	causes := causesOfPass(t, passSigns{
 		now:          l.Guarded.Read().Stamp, // as in endPass, or a pass could find its own time in the future
 		hasAged:      l.hasAgedTombstones(t, outdated) && !l.isResting(v, t),

@@ -1,5 +1,4 @@
 // Package reserve keeps a node from filling its disk (I22 in replica's DESIGN.md).
-// It belongs to the replica's leader layer.
 package reserve
 
 import (

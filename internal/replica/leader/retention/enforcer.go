@@ -2,8 +2,6 @@
 // topic's floor: the position below which its records count as deleted. Only the leader decides floors, and a floor
 // never falls (I18 in replica's DESIGN.md).
 //
-// It belongs to the replica's leader layer.
-//
 // It has three mechanisms: one floor for all topics of an age (ages.go), cuts of single topics (cutter.go), and floors that
 // spare unfinished jobs (keeper.go). Each node's maintenance then removes the files.
 package retention

@@ -1,6 +1,6 @@
 // Package space decides whether the cluster's disks have the free space for a write. Each node watches its own disk
 // (package reserve) and reports to its leader (package followers). This package combines the reports, and tells the
-// operator what to free. It belongs to the replica's leader layer.
+// operator what to free.
 package space
 
 import (

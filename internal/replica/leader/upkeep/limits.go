@@ -1,5 +1,5 @@
 // Package upkeep has the leader's small loops, which keep the replicated tables within their limits and append periodic
-// jobs. It belongs to the replica's leader layer.
+// jobs.
 package upkeep
 
 import (

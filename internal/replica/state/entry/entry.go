@@ -5,8 +5,6 @@
 // in the oldest layout that can store it; the methods NeedsTables tell which need a newer one.
 //
 // The package does no I/O, and leaves all decisions to package machine.
-//
-// It belongs to the replica's state layer. Not promised to importers outside this repository.
 package entry
 
 import (

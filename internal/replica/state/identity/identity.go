@@ -2,8 +2,6 @@
 //
 //	node     <certificate name>.<8 hexadecimal digits, made with its data directory>
 //	cluster  uuid in its canonical form
-//
-// It belongs to the replica's state layer. Not promised to importers outside this repository.
 package identity
 
 import (

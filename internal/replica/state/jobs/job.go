@@ -5,8 +5,6 @@
 //	   │                  ▲  │
 //	   ▼                  │  ▼
 //	Blocked ──────────► Ready, Delayed
-//
-// It belongs to the replica's state layer. Not promised to importers outside this repository.
 package jobs
 
 import (

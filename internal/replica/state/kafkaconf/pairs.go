@@ -2,7 +2,7 @@
 // its native settings, and the pairs never contradict those. Retention and compaction go by the native ones. The pairs
 // about sizes and timestamps have no native counterpart, and the leader applies them to new records.
 //
-// It belongs to the replica's state layer. The state machine calls Follow, so its rules and the definitions are part of the format.
+// The state machine calls Follow, so its rules and the definitions are part of the format.
 package kafkaconf
 
 import (

@@ -12,8 +12,6 @@
 // The rules of formats 1 and 2 remain only to replay old entries and to follow an older leader. They must give the same
 // verdicts, fingerprints and checkpoints as ever, bit for bit. The files legacy*.go have them, apart from single branches.
 // Two of these files also serve released programs in format 3: legacy.go and legacyprogress.go.
-//
-// It belongs to the replica's state layer. Not promised to importers outside this repository.
 package machine
 
 import (

@@ -170,10 +170,9 @@ func (m *Machine) noteErasedEnd(t *Topic, end record.Offset) {
 // it has a tombstone, because Kafka's applications load a compacted topic by reading until they have that offset.
 //
 // There is no limit if that tombstone is erased, or stems from an erasure. It holds the erased key, which must leave the disks.
-func (t *Topic) HorizonLimit(format int) record.Offset {
+func (t *Topic) HorizonLimit() record.Offset {
 	endsWithTombstone := t.Next > 0 && t.Keys.TombstoneEnd == t.Next
-	isCompacted := format >= entry.Format5 && t.Config.Keys == record.KeysNewest
-	if isCompacted && endsWithTombstone && t.Keys.ErasedEnd < t.Next {
+	if t.Config.Keys == record.KeysNewest && endsWithTombstone && t.Keys.ErasedEnd < t.Next {
 		return t.Next - 1
 	}
 	return math.MaxUint64
@@ -188,7 +187,7 @@ func (t *Topic) EndsWithErasedKey() bool {
 
 // TombstonesAwaitRecord reports whether no tombstone of t can expire before a further append, because no horizon could reach
 // MinHorizon.
-func (t *Topic) TombstonesAwaitRecord(format int) bool {
-	highest := max(t.Keys.Horizon, min(t.Next, t.HorizonLimit(format)))
+func (t *Topic) TombstonesAwaitRecord() bool {
+	highest := max(t.Keys.Horizon, min(t.Next, t.HorizonLimit()))
 	return highest < t.Keys.MinHorizon
 }

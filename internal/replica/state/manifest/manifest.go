@@ -1,7 +1,5 @@
 // Package manifest is the replicated list of a cluster's packs, and the rules by which entries change it. It does no I/O.
 // The invariants S1 to S8 are in packer's DESIGN.md.
-//
-// It belongs to the replica's state layer. Not promised to importers outside this repository.
 package manifest
 
 import (

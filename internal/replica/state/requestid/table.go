@@ -3,8 +3,6 @@
 //
 // The table reads no clock. Its time is the sum of the ticks in the log, and the first tick after an id dates it. Equal
 // calls leave equal ids, sums and snapshots; only the layout in memory differs between nodes.
-//
-// It belongs to the replica's state layer. Not promised to importers outside this repository.
 package requestid
 
 import (

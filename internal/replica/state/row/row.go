@@ -9,8 +9,6 @@
 // Nodes of different versions compare hashes of these bytes, so a value must have exactly one encoding. The protobuf
 // library does not promise that. Here fields appear in the order of their listing, and zero values are left out. So a new
 // field changes no existing row.
-//
-// It belongs to the replica's state layer. Not promised to importers outside this repository.
 package row
 
 import (

@@ -1,7 +1,5 @@
 // Package table holds replicated state in sorted tables, and streams it to and from checkpoints. A snapshot or a
 // fingerprint costs time only for the rows that have changed since the last one.
-//
-// It belongs to the replica's state layer. Not promised to importers outside this repository.
 package table
 
 import (

@@ -13,8 +13,6 @@
 //	raft/clock       the last time of the node's clock, and its gaps
 //
 // Every change is atomic and durable when the call returns.
-//
-// It belongs to the replica's store layer. Not promised to importers outside this repository.
 package datadir
 
 import (

@@ -1,11 +1,8 @@
 // Package pack writes, verifies and reads the immutable files that hold a cluster's older records.
-// It belongs to the replica's store layer.
 //
 // A chunk has about 64 KiB of one topic's batches, in one zstd frame or split into two. A pack is a file of chunks and
 // nothing else, so any zstd program decompresses it. A run is the packs of one range of positions, with an index file that
 // finds their chunks.
-//
-// Not promised to importers outside this repository.
 package pack
 
 import (

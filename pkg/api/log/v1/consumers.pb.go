@@ -517,7 +517,6 @@ type ListConsumersRequest struct {
 	// Lists only those whose name or topic contains this text, ignoring case.
 	Contains string `protobuf:"bytes,6,opt,name=contains,proto3" json:"contains,omitempty"`
 	// Lists one sum for each cursor or queue of a topic with several partitions, under the bare name.
-	// An older leader ignores this, and lists each partition.
 	SumPartitions bool `protobuf:"varint,7,opt,name=sum_partitions,json=sumPartitions,proto3" json:"sum_partitions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

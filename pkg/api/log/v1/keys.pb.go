@@ -123,7 +123,7 @@ type GetKeyResponse struct {
 	ScanBefore uint64 `protobuf:"varint,3,opt,name=scan_before,json=scanBefore,proto3" json:"scan_before,omitempty"`
 	// The record's partition. It is set if the request has the bare name of a topic with several.
 	Partition *uint32 `protobuf:"varint,4,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
-	// The id of the record's partition, for a KeyCondition. From format 5 on, it is also set for the
+	// The id of the record's partition, for a KeyCondition. It is also set for the
 	// bare name of a topic with one partition, which may grow before the write.
 	PartitionId   uint64 `protobuf:"varint,5,opt,name=partition_id,json=partitionId,proto3" json:"partition_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -857,8 +857,7 @@ type KeyCondition_Exists struct {
 }
 
 type KeyCondition_PartitionOffset struct {
-	// The key's newest record in the whole topic has this offset in the partition partition_id. It
-	// needs format 5. Older nodes and proxies refuse it with INVALID.
+	// The key's newest record in the whole topic has this offset in the partition partition_id.
 	PartitionOffset uint64 `protobuf:"varint,6,opt,name=partition_offset,json=partitionOffset,proto3,oneof"`
 }
 

@@ -90,7 +90,7 @@ type Compression int32
 const (
 	// They are not.
 	Compression_COMPRESSION_UNSPECIFIED Compression = 0
-	// The leader compresses large batches with Zstandard. It needs format 5.
+	// The leader compresses large batches with Zstandard.
 	Compression_COMPRESSION_ZSTD Compression = 1
 )
 
@@ -432,7 +432,7 @@ type TopicConsumeRequest struct {
 	// ConsumeStream only, without a cursor: read a range of all partitions in the order of their
 	// appends, with bookmarks. An offset continues a stream from before the topic grew: partition 0
 	// from there, and the others from offset 0. Offset 0 does so only with clean_offset, and otherwise
-	// means the earliest record. It needs format 5. An older server ignores it, and then sends no bookmark.
+	// means the earliest record.
 	AllPartitions *TopicRange `protobuf:"bytes,15,opt,name=all_partitions,json=allPartitions,proto3" json:"all_partitions,omitempty"`
 	// With with_batches: records that are stored compressed may come that way, in the field compressed.
 	// The server chooses for each response, so read records too. A stream with a cursor gets none, and

@@ -72,7 +72,7 @@ type TopicsClient interface {
 	// ProduceBatchStream is ProduceStream with many records in each message, which is several times as
 	// fast. A message is appended whole or not at all, within the limits of ProduceBatchRequest, and
 	// gets one response. The server sends its header at once, with the topic of the service Log in
-	// `logd-log-topic`. An older server returns Unimplemented and appends nothing.
+	// `logd-log-topic`.
 	ProduceBatchStream(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[TopicRecords, ProduceBatchResponse], error)
 	// Consume reads one record. Outside the topic it returns OUT_OF_RANGE. Reading
 	// never creates a topic: the response is TOPIC_NOT_FOUND. If compaction has removed the
@@ -81,7 +81,7 @@ type TopicsClient interface {
 	// ConsumeStream reads from an offset on, and waits at the end of the topic. It
 	// ends with TOPIC_NOT_FOUND when the topic is deleted. A request with a bare name, offset 0, and
 	// neither cursor, clean_offset nor with_holes reads all partitions from their earliest records, in
-	// the order of their appends, also while the topic grows. That needs format 5.
+	// the order of their appends, also while the topic grows.
 	ConsumeStream(ctx context.Context, in *TopicConsumeRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ConsumeResponse], error)
 	// GetOffsets returns a topic's lowest and next offsets, and the offset for a given time.
 	GetOffsets(ctx context.Context, in *TopicOffsetsRequest, opts ...grpc.CallOption) (*TopicOffsetsResponse, error)
@@ -421,7 +421,7 @@ type TopicsServer interface {
 	// ProduceBatchStream is ProduceStream with many records in each message, which is several times as
 	// fast. A message is appended whole or not at all, within the limits of ProduceBatchRequest, and
 	// gets one response. The server sends its header at once, with the topic of the service Log in
-	// `logd-log-topic`. An older server returns Unimplemented and appends nothing.
+	// `logd-log-topic`.
 	ProduceBatchStream(grpc.BidiStreamingServer[TopicRecords, ProduceBatchResponse]) error
 	// Consume reads one record. Outside the topic it returns OUT_OF_RANGE. Reading
 	// never creates a topic: the response is TOPIC_NOT_FOUND. If compaction has removed the
@@ -430,7 +430,7 @@ type TopicsServer interface {
 	// ConsumeStream reads from an offset on, and waits at the end of the topic. It
 	// ends with TOPIC_NOT_FOUND when the topic is deleted. A request with a bare name, offset 0, and
 	// neither cursor, clean_offset nor with_holes reads all partitions from their earliest records, in
-	// the order of their appends, also while the topic grows. That needs format 5.
+	// the order of their appends, also while the topic grows.
 	ConsumeStream(*TopicConsumeRequest, grpc.ServerStreamingServer[ConsumeResponse]) error
 	// GetOffsets returns a topic's lowest and next offsets, and the offset for a given time.
 	GetOffsets(context.Context, *TopicOffsetsRequest) (*TopicOffsetsResponse, error)
