@@ -30,7 +30,7 @@ func TestDumpShowsWhereTheRecordsForABareNameWent(t *testing.T) {
 		}
 		withID := part
 		withID.Key = record.Key{1}
-		p, err := r.Submit(replica.Batch{Parts: []record.Part{withID, withID, part}, Count: 3 * part.Count, ReadsLocations: true})
+		p, err := r.Submit(replica.Batch{Parts: []record.Part{withID, withID, part}, Count: 3 * part.Count, Client: replica.Client{ReadsLocations: true}})
 		require.NoError(t, err)
 		res, err := p.Wait(t.Context())
 		require.NoError(t, err)

@@ -116,6 +116,8 @@ type Config struct {
 // Submit takes and returns these types of package batcher.
 type (
 	Batch        = batcher.Batch
+	Sequence     = batcher.Sequence
+	Client       = batcher.Client
 	Commit       = batcher.Commit
 	PendingBatch = batcher.PendingBatch
 	Result       = batcher.Result

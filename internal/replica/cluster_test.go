@@ -69,7 +69,7 @@ func TestLeaderDiesMidProduce(t *testing.T) {
 		old := c.leader()
 		var pending []*replica.PendingBatch
 		for i := range 5 { // the window: at most five batches may be in flight
-			x, err := old.r.Submit(replica.WithRecords(replica.Batch{Producer: p, PrincipalHash: 1, FirstSeq: uint64(1 + i), Count: 1}, replica.Framed(fmt.Sprintf("record %d", 1+i))))
+			x, err := old.r.Submit(replica.WithRecords(replica.Batch{Sequence: replica.Sequence{Producer: p, PrincipalHash: 1, FirstSeq: uint64(1 + i)}, Count: 1}, replica.Framed(fmt.Sprintf("record %d", 1+i))))
 			require.NoError(t, err)
 			pending = append(pending, x)
 		}

@@ -4,8 +4,10 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/logd-io/logd/internal/replica/leader/batcher"
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/machine"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 // changeGroup commits a change of a Kafka group, and sets its time.
@@ -21,7 +23,7 @@ func (e *engine) changeGroup(ctx context.Context, c entry.GroupChange) (machine.
 }
 
 // DeleteGroup commits a deletion. One of many cursors takes several entries, and stops at the first refusal. If earlier
-// entries have deleted cursors by then, the error is ErrOutcomeUnknown.
+// entries have deleted cursors by then, the error is apierr.OutcomeUnknown.
 //
 // The caller lists only the group's own cursors, from a state that is no older than d.Version. One that a native call changes
 // while the deletion is in flight stays.
@@ -36,7 +38,7 @@ func (r *Replica) DeleteGroup(ctx context.Context, d entry.GroupDeletion) (machi
 		case err == nil && v == machine.Accepted:
 			hasBegun = true
 		case hasBegun:
-			return v, fmt.Errorf("%w: only some cursors of group %q are deleted", ErrOutcomeUnknown, d.Name)
+			return v, fmt.Errorf("%w: only some cursors of group %q are deleted", apierr.OutcomeUnknown{}, d.Name)
 		default:
 			return v, err
 		}
@@ -47,7 +49,7 @@ func (r *Replica) DeleteGroup(ctx context.Context, d entry.GroupDeletion) (machi
 // proposeForGroup also works while the disk is below its reserve, so that consumers go on.
 func (e *engine) proposeForGroup(ctx context.Context, data []byte, op string) (machine.Verdict, error) {
 	if e.detector.IsInDoubt() {
-		return 0, ErrDraining
+		return 0, apierr.Draining{}
 	}
 	if err := e.space.CheckForConsumers(); err != nil {
 		return 0, err
@@ -60,11 +62,10 @@ func (e *engine) proposeForGroup(ctx context.Context, data []byte, op string) (m
 // CommitOffsets commits a group's offsets, and sets their time. It returns a verdict for each.
 func (r *Replica) CommitOffsets(ctx context.Context, c entry.GroupCommit) ([]machine.Verdict, error) {
 	c.Time = r.stamp()
-	p, err := r.Submit(Batch{Offsets: &c})
+	p, err := r.submitter.SubmitProgress(batcher.GroupCommit(&c))
 	if err != nil {
 		return nil, err
 	}
-	r.reserve.Note(int64(c.Size()))
 	res, err := p.Wait(ctx)
 	return res.Marks, err
 }

@@ -60,7 +60,7 @@ func (w *twins) write(kind string, config record.TopicConfig) {
 	w.writes++
 	random := w.random
 	p := w.records(config.Keys != record.NoKeys || random.IntN(8) == 0) // only a topic with keys takes tombstones
-	b := replica.Batch{Timestamp: time.Now().UnixNano(), ReadsLocations: true, Principal: "ann", IsBorrowed: random.IntN(2) == 0}
+	b := replica.Batch{Timestamp: time.Now().UnixNano(), Client: replica.Client{ReadsLocations: true, Principal: "ann"}, IsBorrowed: random.IntN(2) == 0}
 	b.Parts = []record.Part{p}
 	switch p := &b.Parts[0]; random.IntN(7) {
 	case 0:
@@ -266,7 +266,7 @@ func TestACompressedPartIsResentAfterAGrowth(t *testing.T) {
 	withSizes(t, 1, nil, func(t *testing.T, c sizedCluster) {
 		c.create("k", record.TopicConfig{Compression: record.Zstd})
 		part := keyedPart("k", "a", strings.Repeat("v", entry.MinCompressedBytes), nil)
-		b := replica.Batch{Producer: [16]byte{1}, Parts: []record.Part{part}, Count: 1, Timestamp: time.Now().UnixNano(), IsBorrowed: true, ReadsLocations: true}
+		b := replica.Batch{Sequence: replica.Sequence{Producer: [16]byte{1}}, Parts: []record.Part{part}, Count: 1, Timestamp: time.Now().UnixNano(), IsBorrowed: true, Client: replica.Client{ReadsLocations: true}}
 		c.requireAppendedAt(0, b)
 		require.NoError(t, c.leader().r.UpdateTopic(t.Context(), "k", record.TopicConfig{Partitions: 8}, record.SetsPartitions))
 		r, err := c.leader().submitAndWait(b)

@@ -5,10 +5,12 @@ import (
 	"errors"
 	"strings"
 
+	"github.com/logd-io/logd/internal/replica/leader/batcher"
 	"github.com/logd-io/logd/internal/replica/leader/dispatch"
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 // Consumers returns the dispatcher, which serves cursors and queues while this node leads. It stays the same
@@ -46,7 +48,7 @@ func (r dispatchRaft) WithSettledAges(ctx context.Context, f func() error) error
 }
 
 func (r dispatchRaft) Mark(marks ...record.Mark) (dispatch.Proposal, error) {
-	p, err := r.Submit(Batch{Marks: marks})
+	p, err := r.submitter.SubmitProgress(batcher.Marks(marks...))
 	if err != nil {
 		return nil, err
 	}
@@ -77,13 +79,13 @@ func (r dispatchRaft) Append(part record.Part) (dispatch.Proposal, error) {
 }
 
 // Refusal returns the error for a call that the dispatcher cannot serve. While this node is Raft's leader, that is
-// ErrDraining: if a leader responded that it does not lead, proxies would give up on its term.
+// apierr.Draining: if a leader responded that it does not lead, proxies would give up on its term.
 func (r dispatchRaft) Refusal() error {
 	switch e := r.engine.Load(); {
 	case e == nil:
 		return &NotLeaderError{}
 	case e.isLeaderIn(e.term()):
-		return ErrDraining
+		return apierr.Draining{}
 	default:
 		return e.notLeader()
 	}

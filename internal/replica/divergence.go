@@ -12,6 +12,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/state/identity"
 	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/replica/store/datadir"
+	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/commitlog"
 )
 
@@ -76,7 +77,7 @@ func lostRecords(node string, err error) *datadir.DivergenceError {
 
 // CompareHash returns the fingerprint that this node's state had just after the announcement at index, if the node
 // still remembers it. name is the certificate name of the asking node, and digest is that node's fingerprint. The error
-// is a *BehindError if this node has not applied the entry yet. If the fingerprints differ, this node also starts to
+// is an apierr.Behind if this node has not applied the entry yet. If the fingerprints differ, this node also starts to
 // compare with other nodes. The call makes a leader announce its state even without new writes, because that may show
 // the asking node whether it has diverged.
 func (r *Replica) CompareHash(name string, index, digest uint64) (known bool, own uint64, err error) {
@@ -86,7 +87,7 @@ func (r *Replica) CompareHash(name string, index, digest uint64) (known bool, ow
 	}
 	own, known, applied := e.fsm.fingerprintAt(index)
 	if applied < index {
-		return false, 0, &BehindError{Next: r.nextPosition()}
+		return false, 0, apierr.Behind{Visible: uint64(r.nextPosition())}
 	}
 	if !machine.IsComparable(digest) {
 		return false, own, nil // fingerprints of different versions cannot be compared

@@ -13,6 +13,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/state/identity"
 	"github.com/logd-io/logd/internal/replica/store/datadir"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 // unit is a fifth of the time between announcements. These tests announce more often than the default.
@@ -196,7 +197,7 @@ func TestAllNodesStopIfAllStatesDiffer(t *testing.T) {
 }
 
 // tryProduceFor submits records to all nodes for a while, and tolerates errors. It notes acknowledged records in acked,
-// and counts them and the refusals with ErrDraining.
+// and counts them and the refusals with apierr.Draining.
 func (s *sim) tryProduceFor(d time.Duration) (accepted, refused int) {
 	for until := time.Now().Add(d); time.Now().Before(until); time.Sleep(100 * time.Millisecond) {
 		for _, n := range s.ordered() {
@@ -209,7 +210,7 @@ func (s *sim) tryProduceFor(d time.Duration) (accepted, refused int) {
 					accepted++
 				}
 			}
-			if errors.Is(err, replica.ErrDraining) {
+			if errors.Is(err, apierr.Draining{}) {
 				refused++
 			}
 		}
@@ -317,7 +318,7 @@ func TestCompareHash(t *testing.T) {
 		s.produceFor(12 * unit)
 		l, other := s.leader(), s.follower()
 		last := l.r.Stats().LastIndex
-		var behind *replica.BehindError
+		var behind apierr.Behind
 		_, _, err := l.r.CompareHash("n2", last+100, 1)
 		require.ErrorAs(s.t, err, &behind)
 		known, _, err := l.r.CompareHash("n2", 1, 1)

@@ -1,5 +1,7 @@
 package replica
 
+import "github.com/logd-io/logd/pkg/apierr"
+
 // EmptyLogError refuses a cluster's first record, since its bucket may hold the log that its disks have lost. Nothing was appended.
 type EmptyLogError struct {
 	Why       string
@@ -8,8 +10,8 @@ type EmptyLogError struct {
 
 func (e *EmptyLogError) Error() string { return e.Why }
 
-// Is makes a pending refusal an ErrDraining, as are the other refusals of a leader that is still starting.
-func (e *EmptyLogError) Is(target error) bool { return e.IsPending && target == ErrDraining }
+// Is makes a pending refusal an apierr.Draining, as are the other refusals of a leader that is still starting.
+func (e *EmptyLogError) Is(target error) bool { return e.IsPending && target == apierr.Draining{} }
 
 // checkEmptyLog returns an *EmptyLogError or nil.
 func (e *engine) checkEmptyLog() error {

@@ -8,36 +8,16 @@ import (
 
 	"github.com/logd-io/logd/internal/base/syntax"
 	"github.com/logd-io/logd/internal/replica/leader/batcher"
-	"github.com/logd-io/logd/internal/replica/leader/dispatch"
-	"github.com/logd-io/logd/internal/replica/state/entry"
-	"github.com/logd-io/logd/internal/replica/state/machine"
-	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
-// A batch can end with these errors of package batcher.
-type (
-	OverloadedError      = batcher.OverloadedError
-	GapError             = batcher.GapError
-	FencedError          = batcher.FencedError
-	UnknownProducerError = batcher.UnknownProducerError
-	TopicError           = batcher.TopicError
-	ReusedError          = batcher.ReusedError
-	PartialRetryError    = batcher.PartialRetryError
-)
+// The replica returns the kinds of package apierr wherever it knows all that the caller gets to see. The server
+// completes or translates the errors of this file.
 
-// The errors of a part with a condition on its key.
-type (
-	KeyConflictError = batcher.KeyConflictError
-	LookupError      = batcher.LookupError
-)
+// TopicError is a verdict against a group of parts, or against a change of a topic.
+type TopicError = batcher.TopicError
 
 var (
-	// ErrDraining refuses a call while the node transfers leadership or shuts down.
-	ErrDraining = batcher.ErrDraining
-
-	// ErrOutcomeUnknown ends a call whose entry may or may not be committed.
-	ErrOutcomeUnknown = batcher.ErrOutcomeUnknown
-
 	// ErrClosed refuses calls on a replica after Close.
 	ErrClosed = errors.New("replica is closed")
 
@@ -52,7 +32,7 @@ var (
 	ErrPeersChanged = errors.New("the configuration has changed")
 
 	// ErrNoOtherVoter refuses Transfer on the only voter of its cluster.
-	ErrNoOtherVoter = errors.New("no other voter can take over leadership from this node")
+	ErrNoOtherVoter = apierr.Precondition{Why: "no other voter can take over leadership from this node"}
 
 	// ErrRaftStopped ends Run when Raft stopped by itself: this node was removed
 	// from the configuration.
@@ -106,64 +86,6 @@ func (e *DiskLowError) Error() string {
 	return msg
 }
 
-// GrowthError refuses a batch that would exceed its limit with the headers of an append-only topic.
-type GrowthError struct {
-	Topic     string
-	PerRecord int // the bytes that each record gains
-}
-
-func (e *GrowthError) Error() string {
-	return fmt.Sprintf("each record gains %d bytes in topic %q, so the batch exceeds the limit of %d bytes", e.PerRecord, e.Topic, entry.MaxBatchBytes)
-}
-
-// LeftOutError refuses the append of a dead letter. It wraps the verdict AlreadyDone, so that clients of every version
-// go on with the next dead letter.
-type LeftOutError struct {
-	Cursor record.Consumer
-	Why    string
-}
-
-func (e *LeftOutError) Error() string {
-	return fmt.Sprintf("%s leaves a dead letter out: %s", e.Cursor, e.Why)
-}
-
-func (e *LeftOutError) Unwrap() error {
-	return &dispatch.RefusedError{Consumer: e.Cursor, Verdict: machine.AlreadyDone}
-}
-
-// BehindError reports that this node's log is not readable up to the asked
-// position yet. Next is the position that its next record gets.
-type BehindError struct{ Next record.Position }
-
-func (e *BehindError) Error() string {
-	return fmt.Sprintf("this node is behind the requested position; its next position is %d", e.Next)
-}
-
-// PositionUnknownError is a leader's response to a position beyond every record of this cluster. Waiting for
-// it would be pointless.
-type PositionUnknownError struct{ Next record.Position }
-
-func (e *PositionUnknownError) Error() string {
-	return fmt.Sprintf("the requested position lies beyond the log; the next position is %d", e.Next)
-}
-
-// NameTakenError refuses a new node whose certificate name already has another
-// id in the configuration; that id has to be removed first.
-type NameTakenError struct{ Name, ID string }
-
-func (e *NameTakenError) Error() string {
-	return fmt.Sprintf("name %s already belongs to node %s, which must be removed first", e.Name, e.ID)
-}
-
-// TransferError reports that a leadership transfer failed and this node still leads. Another attempt may
-// succeed.
-type TransferError struct{ Err error }
-
-func (e *TransferError) Error() string { return "leadership transfer failed: " + e.Err.Error() }
-
-// Unwrap returns Raft's reason.
-func (e *TransferError) Unwrap() error { return e.Err }
-
 // FatalError ends Run after a fault that this process must not survive: a
 // failed write or fsync, corruption, or divergence. Its stores are unusable.
 type FatalError struct{ Err error }
@@ -188,14 +110,4 @@ func (e *FormatError) Error() string {
 		msg += "; no response from " + strings.Join(e.Silent, ", ")
 	}
 	return msg
-}
-
-// TooOldError refuses to add a node whose version cannot read the cluster's format.
-type TooOldError struct {
-	ID     string
-	Format int // the cluster's
-}
-
-func (e *TooOldError) Error() string {
-	return fmt.Sprintf("this cluster uses format %d, and the version of %s cannot read it: upgrade that node to let it join", e.Format, e.ID)
 }

@@ -52,7 +52,7 @@ func (r *Replica) raiseFormat(ctx context.Context, attempt func(*engine) error) 
 		return err
 	}
 	err := attempt(e)
-	if errors.Is(err, ErrOutcomeUnknown) {
+	if errors.Is(err, apierr.OutcomeUnknown{}) {
 		return e.notLeader() // asking the next leader does no harm
 	}
 	return err
@@ -146,7 +146,8 @@ func tooOld(id string, format int) error {
 	if format == OldestFormat {
 		return protocol.TooOld(id)
 	}
-	return &TooOldError{ID: id, Format: format}
+	return apierr.Invalid{Field: "id", Why: fmt.Sprintf(
+		"this cluster uses format %d, and the version of %s cannot read it: upgrade that node to let it join", format, id)}
 }
 
 // requireFormat refuses an entry that needs a newer format than the cluster has (I29). Until the switch, members may run the

@@ -3,6 +3,7 @@ package replica_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -14,6 +15,7 @@ import (
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/wire/protocol"
 	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 // reporting makes all other nodes report the given format. While it is 0, they do not respond.
@@ -76,7 +78,7 @@ func TestUpgradeNeedsEveryMember(t *testing.T) {
 			require.Equal(t, entry.Counts{Topics: 7, Cursors: 120_000, Queues: 8}, n.r.Topics().Limits().Share)
 		}
 		format.Store(replica.OldestFormat)
-		require.Equal(t, &replica.TooOldError{ID: oldNode, Format: replica.Format}, r.AddNonvoter(ctx, oldNode))
+		require.Equal(t, cannotJoin, r.AddNonvoter(ctx, oldNode))
 		require.NoError(t, r.Upgrade(ctx), "a repeated call asks nobody")
 		format.Store(0)
 		require.NoError(t, r.AddNonvoter(ctx, "silent.0000000b"))
@@ -90,7 +92,7 @@ func TestAJoinSeesAnUpgradeInFlight(t *testing.T) {
 		upgraded := o.begin(func() error { return o.Upgrade(t.Context()) })
 		err := o.finish(func() error { return o.AddNonvoter(t.Context(), oldNode) })
 		require.NoError(t, <-upgraded)
-		require.Equal(t, &replica.TooOldError{ID: oldNode, Format: replica.Format}, err)
+		require.Equal(t, cannotJoin, err)
 	})
 }
 
@@ -142,3 +144,7 @@ func TestUpgradeWorksOnLowDisks(t *testing.T) {
 		}
 	})
 }
+
+// cannotJoin is the refusal of oldNode by a cluster in the newest format.
+var cannotJoin = apierr.Invalid{Field: "id", Why: fmt.Sprintf(
+	"this cluster uses format %d, and the version of %s cannot read it: upgrade that node to let it join", replica.Format, oldNode)}

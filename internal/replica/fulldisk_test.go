@@ -14,6 +14,7 @@ import (
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/faultfs"
 	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 // fullCluster has small disks, records that do not compress, and checkpoints only where the log's start needs them.
@@ -52,7 +53,7 @@ func (f *fullCluster) put(size int, topics ...string) *replica.DiskLowError {
 	}
 	if low, ok := errors.AsType[*replica.DiskLowError](err); ok {
 		return low
-	} else if _, ok := errors.AsType[*replica.NotLeaderError](err); ok || errors.Is(err, replica.ErrDraining) {
+	} else if _, ok := errors.AsType[*replica.NotLeaderError](err); ok || errors.Is(err, apierr.Draining{}) {
 		return f.put(size, topics...)
 	}
 	require.NoError(f.t, err)

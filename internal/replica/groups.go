@@ -4,6 +4,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/leader/coordinator"
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/machine"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 // Groups returns the coordinator, which serves the members of Kafka's groups while this node leads. It stays the same
@@ -23,7 +24,7 @@ func (n coordinatorNode) Leading() (uint64, <-chan struct{}) {
 
 func (n coordinatorNode) Change(term uint64, c entry.GroupChange) (machine.Verdict, error) {
 	if current, isLeader := n.Term(); !isLeader || current != term {
-		return 0, ErrDraining
+		return 0, apierr.Draining{}
 	}
 	return n.changeGroup(n.trans.Context(), c)
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/logd-io/logd/internal/replica"
 	"github.com/logd-io/logd/internal/testutil/faultfs"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 // I14: a write that hangs stops the node too, and the others continue. Otherwise a leader whose disk hangs
@@ -49,7 +50,7 @@ func TestAHungWriteEndsTheNode(t *testing.T) {
 	require.ErrorAs(t, <-n.ended, &fatal)
 	require.ErrorContains(t, fatal, "has not returned")
 	_, err = p.Result()
-	require.ErrorIs(t, err, replica.ErrOutcomeUnknown)
+	require.ErrorIs(t, err, apierr.OutcomeUnknown{})
 	r := n.detach()
 	require.ErrorAs(t, r.Close(), &fatal, "Close fails while a write hangs")
 	c.produce([16]byte{1}, 1, "after")

@@ -22,6 +22,7 @@ import (
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/memfs"
 	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/commitlog"
 )
 
@@ -350,7 +351,7 @@ func (n *node) awaitNext(off uint64) {
 // known.
 func (c *cluster) produce(p [16]byte, seq uint64, msgs ...string) replica.Result {
 	c.t.Helper()
-	b := replica.WithRecords(replica.Batch{Producer: p, PrincipalHash: 1, FirstSeq: seq, Count: uint32(len(msgs)), Timestamp: 1}, replica.Framed(msgs...))
+	b := replica.WithRecords(replica.Batch{Sequence: replica.Sequence{Producer: p, PrincipalHash: 1, FirstSeq: seq}, Count: uint32(len(msgs)), Timestamp: 1}, replica.Framed(msgs...))
 	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	for {
@@ -364,7 +365,7 @@ func (c *cluster) produce(p [16]byte, seq uint64, msgs ...string) replica.Result
 			}
 		}
 		var notLeader *replica.NotLeaderError
-		if !errors.As(err, &notLeader) && !errors.Is(err, replica.ErrOutcomeUnknown) && !errors.Is(err, replica.ErrDraining) {
+		if !errors.As(err, &notLeader) && !errors.Is(err, apierr.OutcomeUnknown{}) && !errors.Is(err, apierr.Draining{}) {
 			require.NoError(c.t, err)
 		}
 		time.Sleep(time.Millisecond) // virtual time stands still while a goroutine runs, and the next leader may need some

@@ -15,6 +15,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/replica/state/manifest"
 	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 // keyedJobs is the queue "q" of the topic "docs", which has keys.
@@ -66,7 +67,7 @@ func groupWith(done record.Mark, parts ...record.Part) replica.Batch {
 		parts[i].Joined = i > 0
 	}
 	parts[0].Done = &done
-	return replica.Batch{Parts: parts, Count: uint32(len(parts)), ReadsLocations: true, Timestamp: time.Now().UnixNano()}
+	return replica.Batch{Parts: parts, Count: uint32(len(parts)), Client: replica.Client{ReadsLocations: true}, Timestamp: time.Now().UnixNano()}
 }
 
 func (c keyedJobs) commit(b replica.Batch) []replica.PartResult {
@@ -262,8 +263,9 @@ func (c keyedJobs) trim(topic string) {
 
 func requireLeftOut(t *testing.T, why string, got replica.PartResult) {
 	t.Helper()
-	requireAlreadyDone(t, got.Err)
-	require.ErrorContains(t, got.Err, why)
+	var leftOut apierr.AlreadyDone
+	require.ErrorAs(t, got.Err, &leftOut)
+	require.Contains(t, leftOut.Why, why)
 }
 
 func TestARedriveUndoesNoChangeOfItsKey(t *testing.T) {

@@ -14,11 +14,13 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/logd-io/logd/internal/replica"
+	"github.com/logd-io/logd/internal/replica/leader/batcher"
 	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/replica/state/manifest"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 func keyedRecord(key, value string) string {
@@ -123,7 +125,7 @@ func TestKeysFollowAModelThroughCompactionAndRestarts(t *testing.T) {
 					if value != "" {
 						h[key] = append(h[key], offset)
 						_, err = c.appendGroup(keyedPart("other", key, "v", nil), keyedPart("k", key, value, condition))
-						require.Equal(t, &replica.KeyConflictError{Topic: "k", TopicID: 2, Key: []byte(key), Exists: true, Offset: offset}, err)
+						require.Equal(t, apierr.KeyConflict{Topic: "k", TopicID: 2, Key: key, Exists: true, Offset: uint64(offset)}, err)
 					}
 				}
 				if n := c.leader(); round%3 == 1 {
@@ -169,7 +171,7 @@ func TestOneOfManyWritersInFlightCreatesEachKey(t *testing.T) {
 			if i%3 == 0 {
 				require.NoError(t, r.Parts[0].Err)
 			} else {
-				require.Equal(t, &replica.KeyConflictError{Topic: "k", TopicID: 2, Key: fmt.Append(nil, i/3), Exists: true, Offset: record.Offset(i / 3)}, r.Parts[0].Err)
+				require.Equal(t, apierr.KeyConflict{Topic: "k", TopicID: 2, Key: fmt.Sprint(i / 3), Exists: true, Offset: uint64(i / 3)}, r.Parts[0].Err)
 			}
 		}
 	})
@@ -203,7 +205,7 @@ func TestATopicGetsKeysLateAndSurvivesTheLossOfEveryKeyFile(t *testing.T) {
 			require.NoError(t, err)
 		}
 		_, err = c.appendGroup(keyedPart("k", "1", "v", &record.KeyCondition{Expect: record.ExpectAbsent}))
-		require.ErrorAs(t, err, new(*replica.LookupError))
+		require.ErrorAs(t, err, new(*batcher.LookupError))
 		h.requireOn(c, "k")
 	})
 }

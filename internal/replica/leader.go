@@ -14,6 +14,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 // loops lists the leader's loops. A new one needs its own package, and a line here.
@@ -78,7 +79,7 @@ func (e *engine) awaitVerdict(ctx context.Context, f raft.ApplyFuture, op string
 	}
 	a, ok := f.Response().(*appliedControl)
 	if !ok {
-		return 0, fmt.Errorf("%s: %w", op, ErrOutcomeUnknown)
+		return 0, fmt.Errorf("%s: %w", op, apierr.OutcomeUnknown{})
 	}
 	return a.verdict, nil
 }
@@ -91,9 +92,9 @@ func (e *engine) translateError(err error, op string) error {
 	case future.IsNotSent(err):
 		return e.notLeader()
 	case errors.Is(err, raft.ErrLeadershipTransferInProgress):
-		return ErrDraining
+		return apierr.Draining{}
 	case errors.Is(err, raft.ErrLeadershipLost), errors.Is(err, raft.ErrRaftShutdown):
-		return fmt.Errorf("%s: %w", op, ErrOutcomeUnknown)
+		return fmt.Errorf("%s: %w", op, apierr.OutcomeUnknown{})
 	default:
 		return fmt.Errorf("%s: %w", op, err)
 	}

@@ -3,6 +3,7 @@ package replica
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 
 	"github.com/logd-io/logd/internal/replica/consensus/future"
 	"github.com/logd-io/logd/internal/replica/state/identity"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 // timeLeft returns how long a configuration change may wait for the previous one to commit.
@@ -29,8 +31,8 @@ func (r *Replica) Peers() []Peer {
 }
 
 // AddNonvoter adds a node to the configuration: it gets the log and has no vote. A node that is already a
-// member keeps its role. A name that has another id in the configuration is refused with *NameTakenError,
-// and a node that could not read the cluster's format with *TooOldError or protocol.TooOld.
+// member keeps its role. A name that has another id in the configuration is refused with apierr.Invalid,
+// and so is a node that could not read the cluster's format, unless it gets protocol.TooOld.
 func (r *Replica) AddNonvoter(ctx context.Context, id string) error {
 	return r.changeConfiguration(ctx, "add non-voter", id, func(e *engine) (raft.Future, error) {
 		peers := e.peers()
@@ -76,11 +78,11 @@ func (r *Replica) Promote(ctx context.Context, id string) error {
 	})
 }
 
-// checkNameIsFree returns a *NameTakenError if one of peers has the name of id under another id.
+// checkNameIsFree returns an apierr.Invalid if one of peers has the name of id under another id.
 func checkNameIsFree(peers []Peer, id string) error {
 	for _, p := range peers {
 		if p.ID != id && identity.NameOf(p.ID) == identity.NameOf(id) {
-			return &NameTakenError{Name: identity.NameOf(id), ID: p.ID}
+			return apierr.Invalid{Field: "id", Why: fmt.Sprintf("name %s already belongs to node %s, which must be removed first", identity.NameOf(id), p.ID)}
 		}
 	}
 	return nil

@@ -11,6 +11,7 @@ import (
 
 	"github.com/logd-io/logd/internal/replica"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 // oldNode is the only node in this file's tests that runs the previous release.
@@ -97,7 +98,7 @@ func TestAJoinSeesTheNameOfAnAbandonedJoin(t *testing.T) {
 	withPausableLeader(t, func(t *testing.T, o *pausableLeader) {
 		o.abandon(o.AddNonvoter, nodeID(4))
 		err := o.finish(func() error { return o.AddNonvoter(t.Context(), "n4.ffffffff") })
-		require.Equal(t, &replica.NameTakenError{Name: "n4", ID: nodeID(4)}, err)
+		require.Equal(t, apierr.Invalid{Field: "id", Why: "name n4 already belongs to node " + nodeID(4) + ", which must be removed first"}, err)
 	})
 }
 
@@ -132,7 +133,7 @@ func TestAJoinWithoutEffectWritesNoEntry(t *testing.T) {
 		withPausableLeaderIn(t, format, func(t *testing.T, o *pausableLeader) {
 			last := o.Stats().LastIndex
 			require.NoError(t, o.AddNonvoter(t.Context(), nodeID(2)))
-			require.ErrorAs(t, o.AddNonvoter(t.Context(), "n2.ffffffff"), new(*replica.NameTakenError))
+			require.ErrorAs(t, o.AddNonvoter(t.Context(), "n2.ffffffff"), new(apierr.Invalid))
 			require.Equal(t, last, o.Stats().LastIndex)
 		})
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/logd-io/logd/internal/testutil/faultfs"
 	"github.com/logd-io/logd/internal/testutil/memfs"
 	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 func TestNodeIDsAreDurableAndWellFormed(t *testing.T) {
@@ -51,9 +52,9 @@ func TestANameBelongsToOneID(t *testing.T) {
 		c := boot(t, 3, nil)
 		l := c.leader()
 		ctx := context.Background()
-		var taken *replica.NameTakenError
+		var taken apierr.Invalid
 		require.ErrorAs(t, l.r.AddNonvoter(ctx, "n2.ffffffff"), &taken)
-		require.Equal(t, nodeID(2), taken.ID)
+		require.Contains(t, taken.Why, "already belongs to node "+nodeID(2))
 		require.ErrorAs(t, l.r.AddVoter(ctx, "n2.ffffffff"), &taken)
 		var invalid *record.InvalidError
 		require.ErrorAs(t, l.r.AddNonvoter(ctx, "n9"), &invalid)

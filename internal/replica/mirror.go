@@ -10,6 +10,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 // StartTopic sets the offset that the next record of an empty or missing topic gets. It returns the same errors as
@@ -104,7 +105,7 @@ func (r *Replica) Copy(ctx context.Context, source string, batches []entry.Copie
 	}
 	a, ok := f.Response().(*batcher.ApplyResult)
 	if !ok {
-		return ErrOutcomeUnknown
+		return apierr.OutcomeUnknown{}
 	}
 	for i, o := range a.Outcomes {
 		switch b := &batches[i]; cmp.Or(o.Verdict, o.Call.Verdict) {
@@ -137,7 +138,7 @@ func (r *Replica) writableEngine() (*engine, error) {
 		return nil, &NotLeaderError{}
 	}
 	if r.draining.Load() || r.transfers.Load() > 0 || e.detector.IsInDoubt() {
-		return nil, ErrDraining
+		return nil, apierr.Draining{}
 	}
 	return e, nil
 }

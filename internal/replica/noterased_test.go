@@ -5,10 +5,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/internal/replica"
 	"github.com/logd-io/logd/internal/replica/state/manifest"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 func TestNotErasedOutlastsThePurgeAndTheLeader(t *testing.T) {
@@ -31,7 +31,7 @@ func TestNotErasedOutlastsThePurgeAndTheLeader(t *testing.T) {
 		check := func() {
 			t.Helper()
 			_, err := update("ann", 0)
-			require.Equal(t, &replica.KeyConflictError{Topic: "k", TopicID: 2, Key: []byte("ann"), Exists: true, IsErased: true}, err)
+			require.Equal(t, apierr.KeyConflict{Topic: "k", TopicID: 2, Key: "ann", Exists: true, IsErased: true}, err)
 			again, err := update("bob", 1)
 			require.NoError(t, err)
 			require.Equal(t, first, again, "a retry is still a duplicate")

@@ -13,6 +13,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/state/manifest"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 const nullAge = time.Minute
@@ -173,7 +174,7 @@ func TestANativeNullValueDeletesItsKeyAtOnce(t *testing.T) {
 		c.write("ann", "ann=")
 		c.requireShown("vt")
 		_, err := c.appendGroup(keyedPart("users", "ann", "v", &record.KeyCondition{Expect: record.ExpectPresent}))
-		require.ErrorAs(t, err, new(*replica.KeyConflictError))
+		require.ErrorAs(t, err, new(apierr.KeyConflict))
 		_, err = c.appendGroup(keyedPart("users", "ann", "v", &record.KeyCondition{Expect: record.ExpectAbsent}))
 		require.NoError(t, err)
 	})

@@ -12,6 +12,7 @@ import (
 	"github.com/logd-io/logd/internal/replica"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 // submitAndWait submits a batch to a leader and returns the verdict.
@@ -26,7 +27,7 @@ func (n *node) submitAndWait(b replica.Batch) (replica.Result, error) {
 }
 
 func sequenced(p byte, epoch uint32, seq uint64, msgs ...string) replica.Batch {
-	return replica.WithRecords(replica.Batch{Producer: [16]byte{p}, PrincipalHash: 1, Epoch: epoch, FirstSeq: seq, Count: uint32(len(msgs)), Timestamp: 1}, replica.Framed(msgs...))
+	return replica.WithRecords(replica.Batch{Sequence: replica.Sequence{Producer: [16]byte{p}, PrincipalHash: 1, Epoch: epoch, FirstSeq: seq}, Count: uint32(len(msgs)), Timestamp: 1}, replica.Framed(msgs...))
 }
 
 // I4: a window of five batches is sent again while the first copies are still passing through Raft. It is
@@ -101,9 +102,9 @@ func makeHistory(c *cluster) *history {
 func (h *history) repeat(l *node, when string) {
 	h.t.Helper()
 	end := l.r.Log().Visible()
-	var gap *replica.GapError
-	var fenced *replica.FencedError
-	var unknown *replica.UnknownProducerError
+	var gap apierr.SequenceGap
+	var fenced apierr.Fenced
+	var unknown apierr.UnknownProducer
 	for i, b := range h.batches {
 		res, err := l.submitAndWait(b)
 		if i < len(h.batches)-5 {
@@ -239,7 +240,7 @@ func TestAResendCountsTheProducersAheadOfIt(t *testing.T) {
 			first.SentAt = &before
 			got, err := l.submitAndWait(first)
 			if others == 4096 {
-				require.ErrorAs(t, err, new(*replica.UnknownProducerError))
+				require.ErrorAs(t, err, new(apierr.UnknownProducer))
 				continue
 			}
 			require.NoError(t, err)
@@ -273,7 +274,7 @@ func TestOnlyALeaderThatAppliedItsTermTakesAResend(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, old.stop())
 		watching.Store(true)
-		require.ErrorIs(t, <-early, replica.ErrDraining)
+		require.ErrorIs(t, <-early, apierr.Draining{})
 
 		got, err := c.leader().submitAndWait(resend)
 		require.NoError(t, err)

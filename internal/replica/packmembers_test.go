@@ -65,7 +65,7 @@ func TestAResentBatchGetsItsOffsetsFromPacks(t *testing.T) {
 		written{}.write(c, 1, "b")
 		l := c.leader().r
 		for range 2 {
-			pending, err := l.Submit(replica.Batch{Producer: [16]byte{1}, Count: 2, Timestamp: time.Now().UnixNano(), Parts: []record.Part{
+			pending, err := l.Submit(replica.Batch{Sequence: replica.Sequence{Producer: [16]byte{1}}, Count: 2, Timestamp: time.Now().UnixNano(), Parts: []record.Part{
 				{Topic: "a", Count: 1, Records: replica.Framed("x")}, {Topic: "b", Count: 1, Records: replica.Framed("y")},
 			}})
 			require.NoError(t, err)

@@ -19,6 +19,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/store/pack"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 // reminders is a topic with keys whose scheduled jobs become pinned after a second. Only erasures and floors cause flushes.
@@ -110,7 +111,7 @@ func TestPinnedJobsEndWithTheirKey(t *testing.T) {
 			s.requireFound("ann", 0, 2, 4)
 			histories{"ann": nil}.requireOn(s.cluster, s.name)
 			_, err := s.appendGroup(keyedPart(s.name, "ann", "v", &record.KeyCondition{Expect: record.ExpectOffset, Offset: 4}))
-			require.ErrorAs(t, err, new(*replica.KeyConflictError))
+			require.ErrorAs(t, err, new(apierr.KeyConflict))
 			s.compact()
 		}
 		s.put("-ann")

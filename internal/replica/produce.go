@@ -11,6 +11,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/leader/batcher"
 	"github.com/logd-io/logd/internal/replica/leader/space"
 	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 // BorrowBytes is the size from which Batch.IsBorrowed pays.
@@ -25,9 +26,7 @@ func LegacyBatch(count uint32, records []byte, timestamp int64) Batch {
 }
 
 // Submit queues a batch and does not wait for its commit. Batches of one caller are appended in the order of its calls.
-// After an error (*NotLeaderError, ErrDraining, *OverloadedError, *DiskLowError, *EmptyLogError, *GrowthError,
-// *UnknownProducerError, *ReusedError or *record.InvalidError) the call has certainly appended nothing. The PendingBatch
-// reports every later outcome.
+// After an error the call has certainly appended nothing. The PendingBatch reports every later outcome.
 func (r *Replica) Submit(b Batch) (*PendingBatch, error) { return r.submitter.Submit(b) }
 
 func (r *Replica) newSubmitter() *admit.Submitter {
@@ -35,8 +34,6 @@ func (r *Replica) newSubmitter() *admit.Submitter {
 		Leader:        r.leaderForBatches,
 		HasAppliedLog: r.hasAppliedLog,
 		Stamp:         func() int64 { return r.clock.Read().Stamp.UnixNano() },
-		GrowthError:   func(topic string, perRecord int) error { return &GrowthError{Topic: topic, PerRecord: perRecord} },
-		LeftOutError:  func(cursor record.Consumer, why string) error { return &LeftOutError{Cursor: cursor, Why: why} },
 		Transaction:   r.transactionOf,
 		Catalog:       r.topics, Consumers: r.consumers, Reserve: r.reserve, Logger: r.logger, Registerer: r.cfg.Registerer,
 	})
@@ -57,13 +54,13 @@ func (r *Replica) leaderForBatches() (admit.Leader, error) {
 	}
 	// Raft would end this batch with an unknown outcome at the transfer, and a drain might never finish.
 	if r.draining.Load() || r.transfers.Load() > 0 {
-		return nil, ErrDraining
+		return nil, apierr.Draining{}
 	}
 	if e.raft.State() != raft.Leader {
 		return nil, e.notLeader()
 	}
 	if !e.isMigrated() {
-		return nil, ErrDraining // the old rules would apply the batch; see awaitMigration
+		return nil, apierr.Draining{} // the old rules would apply the batch; see awaitMigration
 	}
 	return admitLeader{e}, nil
 }
@@ -83,6 +80,10 @@ func (l admitLeader) CheckSpace(isForConsumers bool) error {
 func (l admitLeader) IsInDoubt() bool { return l.e.detector.IsInDoubt() }
 
 func (l admitLeader) Queue(b Batch) (*PendingBatch, error) { return l.e.batch.Submit(b) }
+
+func (l admitLeader) QueueProgress(p batcher.Progress) (*PendingBatch, error) {
+	return l.e.batch.SubmitProgress(p)
+}
 
 func (e *engine) newSpaceGuard() *space.Guard {
 	return &space.Guard{
@@ -131,8 +132,8 @@ func (r *Replica) IsBacklogged() bool {
 	return e.batch.Load() >= limit
 }
 
-// WaitPosition waits until every record below the position can be read on this node. The error is a *BehindError if
-// that takes longer than the given duration. It is a *PositionUnknownError if this node leads and no such record was
+// WaitPosition waits until every record below the position can be read on this node. The error is an apierr.Behind if
+// that takes longer than the given duration. It is an apierr.PositionUnknown if this node leads and no such record was
 // ever acknowledged.
 func (r *Replica) WaitPosition(ctx context.Context, position record.Position, timeout time.Duration) error {
 	if position <= r.nextPosition() {
@@ -148,7 +149,7 @@ func (r *Replica) WaitPosition(ctx context.Context, position record.Position, ti
 		case position <= r.nextPosition():
 			return nil
 		case err == nil:
-			return &PositionUnknownError{Next: next}
+			return apierr.PositionUnknown{Visible: uint64(next)}
 		}
 	}
 	bounded, cancel := context.WithTimeout(ctx, timeout)
@@ -160,7 +161,7 @@ func (r *Replica) WaitPosition(ctx context.Context, position record.Position, ti
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
 	case bounded.Err() != nil:
-		return &BehindError{Next: r.nextPosition()}
+		return apierr.Behind{Visible: uint64(r.nextPosition())}
 	default:
 		return err
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/logd-io/logd/internal/replica"
 	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 // I4: a resend waits behind an entry that the leader is slow to apply. Meanwhile another leader makes the log forget
@@ -69,9 +70,9 @@ func TestAQueuedResendDoesNotOutliveItsTerm(t *testing.T) {
 	release()
 
 	got, err := resend.Result()
-	require.ErrorIs(t, err, replica.ErrOutcomeUnknown, "%+v", got)
+	require.ErrorIs(t, err, apierr.OutcomeUnknown{}, "%+v", got)
 	require.EqualValues(t, end.Position, c.produce([16]byte{2}, 0, "next").FirstOffset)
 	_, err = c.leader().submitAndWait(first)
-	require.ErrorAs(t, err, new(*replica.UnknownProducerError))
+	require.ErrorAs(t, err, new(apierr.UnknownProducer))
 	require.Zero(t, l.r.Stats().InFlight)
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 func batchOf(msg string) replica.Batch {
@@ -38,7 +39,7 @@ func TestSubmitRefusals(t *testing.T) {
 			"cut short":          replica.LegacyBatch(2, replica.Framed("a"), 0),
 			"too large":          replica.LegacyBatch(1, replica.Framed(string(make([]byte, entry.MaxBatchBytes))), 0),
 			"keyed pair":         replica.WithKey(replica.LegacyBatch(2, replica.Framed("a", "b"), 0), [16]byte{1}),
-			"sequence overflow":  replica.WithRecords(replica.Batch{Count: 1, FirstSeq: ^uint64(0)}, replica.Framed("a")),
+			"sequence overflow":  replica.WithRecords(replica.Batch{Count: 1, Sequence: replica.Sequence{FirstSeq: ^uint64(0)}}, replica.Framed("a")),
 		} {
 			_, err := l.r.Submit(b)
 			require.ErrorAs(t, err, &invalid, name)
@@ -72,16 +73,16 @@ func TestVerdictsReachTheProducer(t *testing.T) {
 			return b
 		}
 		_, err := submit(seq(1, 5))
-		var unknown *replica.UnknownProducerError
+		var unknown apierr.UnknownProducer
 		require.ErrorAs(t, err, &unknown)
 		_, err = submit(seq(1, 0))
 		require.NoError(t, err)
 		_, err = submit(seq(1, 3))
-		var gap *replica.GapError
+		var gap apierr.SequenceGap
 		require.ErrorAs(t, err, &gap)
-		require.Equal(t, replica.GapError{Want: 1, Got: 3}, *gap)
+		require.Equal(t, apierr.SequenceGap{Want: 1, Got: 3}, gap)
 		_, err = submit(seq(0, 1))
-		var fenced *replica.FencedError
+		var fenced apierr.Fenced
 		require.ErrorAs(t, err, &fenced)
 		require.Equal(t, uint32(1), fenced.Epoch)
 		res, err := submit(seq(1, 0))
@@ -93,7 +94,7 @@ func TestVerdictsReachTheProducer(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, withOnePart(replica.Result{FirstOffset: 1, Count: 1, Position: 2}), res)
 		_, err = submit(replica.WithKey(batchOf("\n\x01y"), record.Key{7}))
-		require.Equal(t, &replica.ReusedError{Offset: 1}, err)
+		require.Equal(t, apierr.RequestIDReused{Offset: 1}, err)
 		res, err = submit(keyed)
 		require.NoError(t, err)
 		require.Equal(t, withOnePart(replica.Result{FirstOffset: 1, Count: 1, Duplicate: true, Position: 2}), res)
@@ -135,7 +136,7 @@ func TestOverload(t *testing.T) {
 			require.NoError(t, n.stop())
 		}
 		var accepted int
-		var overloaded *replica.OverloadedError
+		var overloaded apierr.Overloaded
 		var pending []*replica.PendingBatch
 		for {
 			p, err := l.r.Submit(batchOf(string(make([]byte, 8<<10))))
@@ -189,7 +190,7 @@ func TestOutcomesWhenRaftStops(t *testing.T) {
 			_, err := p.Result()
 			var notLeader *replica.NotLeaderError
 			switch {
-			case errors.Is(err, replica.ErrOutcomeUnknown):
+			case errors.Is(err, apierr.OutcomeUnknown{}):
 				unknown++
 			default:
 				require.ErrorAs(t, err, &notLeader)
@@ -240,7 +241,7 @@ func TestTransferThatFailsSaysWhy(t *testing.T) {
 		l := c.leader()
 		n := c.others(l)[0]
 		require.NoError(t, n.stop())
-		var failed *replica.TransferError
+		var failed apierr.Failed
 		require.ErrorAs(t, l.r.Transfer(context.Background(), n.id), &failed)
 		require.True(t, l.r.View().IsLeader)
 	})
@@ -257,7 +258,7 @@ func TestTransferToAnAbsentVoterLeavesTheLeaderWorking(t *testing.T) {
 		require.NoError(t, n.stop())
 		c.produce([16]byte{1}, 0, "which it has not got")
 		for range 3 {
-			var failed *replica.TransferError
+			var failed apierr.Failed
 			require.ErrorAs(t, l.r.Transfer(context.Background(), n.id), &failed)
 			require.ErrorContains(t, failed, n.id+" ")
 		}
@@ -298,7 +299,7 @@ func TestDrain(t *testing.T) {
 		_, err = p.Result()
 		require.NoError(t, err)
 		_, err = l.r.Submit(batchOf("more"))
-		require.ErrorIs(t, err, replica.ErrDraining)
+		require.ErrorIs(t, err, apierr.Draining{})
 		l.await("draining", func(v replica.View) bool { return v.Draining })
 		require.NoError(t, l.r.Transfer(context.Background(), ""))
 	})
@@ -311,17 +312,17 @@ func TestWaitPosition(t *testing.T) {
 		ctx := context.Background()
 		c.produce([16]byte{1}, 0, "a", "b")
 		l := c.leader()
-		var unknown *replica.PositionUnknownError
-		var behind *replica.BehindError
+		var unknown apierr.PositionUnknown
+		var behind apierr.Behind
 		require.NoError(t, l.r.WaitPosition(ctx, 0, 0))
 		require.NoError(t, l.r.WaitPosition(ctx, 2, 0))
 		require.ErrorAs(t, l.r.WaitPosition(ctx, 3, time.Millisecond), &unknown)
-		require.EqualValues(t, 2, unknown.Next)
+		require.EqualValues(t, 2, unknown.Visible)
 		require.ErrorAs(t, l.r.WaitPosition(ctx, ^record.Position(0), time.Millisecond), &unknown)
 		n := c.others(l)[0]
 		require.NoError(t, n.r.WaitPosition(ctx, 2, testTimeout))
 		require.ErrorAs(t, n.r.WaitPosition(ctx, 3, time.Millisecond), &behind)
-		require.EqualValues(t, 2, behind.Next)
+		require.EqualValues(t, 2, behind.Visible)
 		waiting := make(chan error, 1)
 		go func() { waiting <- n.r.WaitPosition(ctx, 3, testTimeout) }()
 		canceled, cancel := context.WithCancelCause(ctx)

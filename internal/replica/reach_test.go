@@ -10,6 +10,7 @@ import (
 
 	"github.com/logd-io/logd/internal/replica"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 // bootWithLeader boots three nodes and returns the leader and the others.
@@ -98,7 +99,7 @@ func TestAFollowerPassesATransferOn(t *testing.T) {
 			_, lead, others := bootWithLeader(t)
 			_ = others[1].stop()
 			_, err := others[0].r.PassTransfer(context.Background(), others[1].id)
-			var refused *replica.TransferError
+			var refused apierr.Failed
 			require.ErrorAs(t, err, &refused)
 			require.ErrorContains(t, err, lead.id)
 			require.True(t, lead.r.View().IsLeader)

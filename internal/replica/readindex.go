@@ -13,6 +13,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/consensus/election"
 	"github.com/logd-io/logd/internal/replica/consensus/raftnet"
 	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 // ReadIndex returns, on the leader, the position that a read starting now must see. Every record that any node
@@ -37,7 +38,7 @@ func (e *engine) readIndex(ctx context.Context) (position record.Position, err e
 		return 0, e.notLeader()
 	}
 	if e.detector.IsInDoubt() {
-		return 0, ErrDraining // this node's state may be the wrong one
+		return 0, apierr.Draining{} // this node's state may be the wrong one
 	}
 	index, err := e.reads.rounds.Do(ctx)
 	if err == nil {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/logd-io/logd/internal/replica"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 // gate controls one node's connections. A test can hold back the peers' responses, and the requests of both
@@ -233,7 +234,7 @@ func TestADeposedLeaderAnswersNoLinearizableRead(t *testing.T) {
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 
 		// The deposed leader also does not report a position as unknown just because its own log ends earlier.
-		var behind *replica.BehindError
+		var behind apierr.Behind
 		require.ErrorAs(t, old.r.WaitPosition(ctx, 3, 50*time.Millisecond), &behind)
 
 		g.open()

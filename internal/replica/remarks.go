@@ -72,9 +72,8 @@ func (r *Replica) PassTransfer(ctx context.Context, target string) (leader strin
 			s.Transfer = nil
 		}
 	})
-	ctx, cancel := context.WithTimeoutCause(ctx, passTransferTimeout, &TransferError{
-		Err: fmt.Errorf("%s got the request over a connection that it opened, but still leads; its log may say why", v.LeaderID),
-	})
+	ctx, cancel := context.WithTimeoutCause(ctx, passTransferTimeout, transferFailed(
+		fmt.Errorf("%s got the request over a connection that it opened, but still leads; its log may say why", v.LeaderID)))
 	defer cancel()
 	for {
 		changed := r.Changes()

@@ -13,6 +13,7 @@ import (
 
 	"github.com/logd-io/logd/internal/replica"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/vfs"
 )
@@ -72,7 +73,7 @@ func (s *damageSim) produceWindowed(id byte, batches int, rng *rand.Rand) {
 			for i := range uint64(count) {
 				msgs = append(msgs, name(seq+i))
 			}
-			b := replica.WithRecords(replica.Batch{Producer: p, PrincipalHash: 7, FirstSeq: seq, Count: count, Timestamp: time.Now().UnixNano()}, replica.Framed(msgs...))
+			b := replica.WithRecords(replica.Batch{Sequence: replica.Sequence{Producer: p, PrincipalHash: 7, FirstSeq: seq}, Count: count, Timestamp: time.Now().UnixNano()}, replica.Framed(msgs...))
 			open = append(open, b)
 			seq += uint64(count)
 			made++
@@ -85,8 +86,8 @@ func (s *damageSim) produceWindowed(id byte, batches int, rng *rand.Rand) {
 		}
 		for n := 1 + rng.IntN(5); n > 0 && len(pending) > 0; n-- {
 			res, err := pending[0].Result()
-			var unknown *replica.UnknownProducerError
-			var gap *replica.GapError
+			var unknown apierr.UnknownProducer
+			var gap apierr.SequenceGap
 			if errors.As(err, &unknown) || errors.As(err, &gap) && gap.Want > open[0].FirstSeq {
 				s.t.Errorf("producer %d, sequence %d: %v", id, open[0].FirstSeq, err)
 				return

@@ -36,7 +36,7 @@ func TestAnOldTailIsReplaced(t *testing.T) {
 		rest := c.others(restored)
 		c.partition(restored)
 		common := restored.r.Log().Last()
-		_, err := restored.r.Submit(replica.WithRecords(replica.Batch{Producer: [16]byte{9}, PrincipalHash: 1, Count: 1, Timestamp: 1}, replica.Framed("never committed")))
+		_, err := restored.r.Submit(replica.WithRecords(replica.Batch{Sequence: replica.Sequence{Producer: [16]byte{9}, PrincipalHash: 1}, Count: 1, Timestamp: 1}, replica.Framed("never committed")))
 		require.NoError(t, err)
 		c.eventually(func() bool { return restored.r.Log().Last() > common }, "the old leader stores the entry")
 		before := restored.fs.Kill()

@@ -15,6 +15,7 @@ import (
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/faultfs"
 	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 // Sizes of the disks in these tests. All nodes are above the reserve while the log is small.
@@ -286,7 +287,7 @@ func TestProducesNeverFillADisk(t *testing.T) {
 		// Write twice the size of a disk. After each refusal, run retention.
 		for next*20_000 < 2*diskBytes && full() == 0 {
 			l := d.leader()
-			x, err := l.r.Submit(replica.WithRecords(replica.Batch{Producer: [16]byte{1}, PrincipalHash: 1, FirstSeq: uint64(next), Count: 1, Timestamp: 1}, replica.Framed(paddedRecord(next, 20_000))))
+			x, err := l.r.Submit(replica.WithRecords(replica.Batch{Sequence: replica.Sequence{Producer: [16]byte{1}, PrincipalHash: 1, FirstSeq: uint64(next)}, Count: 1, Timestamp: 1}, replica.Framed(paddedRecord(next, 20_000))))
 			var low *replica.DiskLowError
 			if errors.As(err, &low) {
 				refusals++
@@ -294,7 +295,7 @@ func TestProducesNeverFillADisk(t *testing.T) {
 				d.settle()
 				continue
 			}
-			if errors.Is(err, replica.ErrDraining) { // its disk alone is low, and it hands over
+			if errors.Is(err, apierr.Draining{}) { // its disk alone is low, and it hands over
 				time.Sleep(20 * time.Millisecond)
 				continue
 			}

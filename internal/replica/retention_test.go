@@ -414,7 +414,7 @@ func (s *retentionSim) crashAndRestart(n *node) {
 
 // putAs is like put, but takes the timestamp from n's clock.
 func (s *retentionSim) putAs(n *node, p [16]byte) {
-	pending, err := n.r.Submit(replica.WithRecords(replica.Batch{Producer: p, PrincipalHash: 1, FirstSeq: s.seq[p], Count: 1, Timestamp: n.r.Clock().Await().Stamp.UnixNano()}, replica.Framed("stamped")))
+	pending, err := n.r.Submit(replica.WithRecords(replica.Batch{Sequence: replica.Sequence{Producer: p, PrincipalHash: 1, FirstSeq: s.seq[p]}, Count: 1, Timestamp: n.r.Clock().Await().Stamp.UnixNano()}, replica.Framed("stamped")))
 	require.NoError(s.t, err)
 	res, err := pending.Result()
 	require.NoError(s.t, err)

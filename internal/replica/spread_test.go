@@ -19,7 +19,7 @@ func (c sizedCluster) spreadKeys(producer, id byte, from, to int) replica.PartRe
 		part.Records = record.AppendToBatch(part.Records, []byte(keyedRecord(strconv.Itoa(key), "v")))
 	}
 	r, err := c.leader().submitAndWait(replica.Batch{
-		Producer: [16]byte{producer}, Parts: []record.Part{part}, Count: part.Count, Timestamp: time.Now().UnixNano(), ReadsLocations: true,
+		Sequence: replica.Sequence{Producer: [16]byte{producer}}, Parts: []record.Part{part}, Count: part.Count, Timestamp: time.Now().UnixNano(), Client: replica.Client{ReadsLocations: true},
 	})
 	require.NoError(c.t, err)
 	require.NoError(c.t, r.Parts[0].Err)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/logd-io/logd/internal/replica"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 // simSeed lets a failing run be repeated: LOGD_SIM_SEED=<n> go test -run <test>.
@@ -45,7 +46,7 @@ func noiseOf(seed string, size int) string {
 func (s *sim) put(p [16]byte) {
 	msg := fmt.Sprintf("%d/%d", p[0], s.seq[p])
 	msg += noiseOf(msg, s.padding)
-	b := replica.WithRecords(replica.Batch{Producer: p, PrincipalHash: 1, FirstSeq: s.seq[p], Count: 1, Timestamp: time.Now().UnixNano()}, replica.Framed(msg))
+	b := replica.WithRecords(replica.Batch{Sequence: replica.Sequence{Producer: p, PrincipalHash: 1, FirstSeq: s.seq[p]}, Count: 1, Timestamp: time.Now().UnixNano()}, replica.Framed(msg))
 	deadline := time.Now().Add(2 * time.Minute)
 	for time.Now().Before(deadline) {
 		for _, n := range s.ordered() {
@@ -65,7 +66,7 @@ func (s *sim) put(p [16]byte) {
 				s.seq[p]++
 				return
 			}
-			var gap *replica.GapError
+			var gap apierr.SequenceGap
 			require.False(s.t, errors.As(err, &gap), "a record acknowledged before is gone: %v", err)
 		}
 		time.Sleep(20 * time.Millisecond)

@@ -12,6 +12,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 // Topics returns the topics, for reads. The catalog stays the same until Close.
@@ -160,7 +161,7 @@ func (r *Replica) changeTopic(ctx context.Context, c entry.TopicChange) error {
 		return &NotLeaderError{}
 	}
 	if e.detector.IsInDoubt() {
-		return ErrDraining
+		return apierr.Draining{}
 	}
 	if c.Op == entry.Create { // the other changes free disk space
 		if err := e.space.Check(); err != nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/logd-io/logd/internal/replica"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 func forTopic(name, text string) replica.Batch {
@@ -71,7 +72,7 @@ func TestOnlyALeaderThatAppliedItsTermRecallsKeys(t *testing.T) {
 		watching.Store(true)
 		next := c.leader()
 		watching.Store(false)
-		require.ErrorIs(t, <-early, replica.ErrDraining)
+		require.ErrorIs(t, <-early, apierr.Draining{})
 
 		for _, n := range c.up() {
 			p, err := n.r.Submit(output)
@@ -197,7 +198,7 @@ func TestAResentPartOfADeletedTopicIsNotReportedAsRefused(t *testing.T) {
 		require.NoError(s.t, r.DeleteTopic(ctx, "audit", 0))
 		s.eventually(func() bool { return r.Log().Stats().Segments < 8 }, "the deleted topic's segments are removed")
 		if again := s.submitPart(first); !again.Duplicate {
-			require.ErrorIs(s.t, again.Err, replica.ErrOutcomeUnknown, "an appended part is never reported as refused")
+			require.ErrorIs(s.t, again.Err, apierr.OutcomeUnknown{}, "an appended part is never reported as refused")
 		}
 	})
 }

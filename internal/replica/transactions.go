@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/logd-io/logd/internal/replica/leader/batcher"
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/wire/record"
@@ -42,8 +43,7 @@ func (r *Replica) submitCall(c entry.TransactionCall) (*PendingBatch, error) {
 	if c.ID != "" {
 		r.ReadState(func(m *machine.Machine) { c.Outcome = m.OutcomeFor(&c) })
 	}
-	r.reserve.Note(int64(c.Size()))
-	return r.Submit(Batch{Call: &c})
+	return r.submitter.SubmitProgress(batcher.TransactionCall(&c))
 }
 
 // ReadState calls read with the state machine, which applies no entry meanwhile. So read must be quick, and must not keep the
@@ -73,9 +73,9 @@ func (r *Replica) transactionOf(id string) (t record.Transaction) {
 	return t
 }
 
-// submitOwnCall queues a call that the leader makes itself. It skips the passes of Submit, so that a full disk does not keep a
+// submitOwnCall queues a call that the leader makes itself. It skips the checks of SubmitProgress, so that a full disk does not keep a
 // transaction open: no floor could free space behind it.
 func (e *engine) submitOwnCall(c entry.TransactionCall) (*PendingBatch, error) {
 	c.Time = e.stamp()
-	return e.batch.Submit(Batch{Call: &c})
+	return e.batch.SubmitProgress(batcher.TransactionCall(&c))
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/logd-io/logd/internal/base/wait"
 	"github.com/logd-io/logd/internal/replica/consensus/election"
 	"github.com/logd-io/logd/internal/replica/consensus/future"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 // Transfer transfers leadership to target or, if target is "", to the most up-to-date voter that responds. It refuses
@@ -84,7 +85,12 @@ func (e *engine) handOver(ctx context.Context, target string, term uint64) error
 		errors.Is(err, raft.ErrLeadershipLost), errors.Is(err, raft.ErrRaftShutdown):
 		return e.translateError(err, "transfer leadership")
 	}
-	return &TransferError{Err: err}
+	return transferFailed(err)
+}
+
+// transferFailed says that this node still leads. Another attempt may succeed.
+func transferFailed(reason error) error {
+	return apierr.Failed{Why: "leadership transfer failed: " + reason.Error()}
 }
 
 // awaitDeposed waits, at most a heartbeat timeout, until the View ceases to show this node as the leader of
@@ -130,7 +136,7 @@ func (e *engine) awaitSuccessor(ctx context.Context, target string, since time.T
 		case <-responded:
 		case <-changed:
 		case <-timer.C:
-			return "", &TransferError{Err: reason}
+			return "", transferFailed(reason)
 		case <-e.done:
 			return "", e.notLeader()
 		case <-ctx.Done():

@@ -34,7 +34,7 @@ func TestOnlyAcceptedRecordsHaveOffsets(t *testing.T) {
 			p.Records = record.AppendToBatch(p.Records, rec)
 			p.Count++
 		}
-		return replica.Batch{Producer: [16]byte{producer}, FirstSeq: sequence, Count: p.Count, Parts: []record.Part{p}}
+		return replica.Batch{Sequence: replica.Sequence{Producer: [16]byte{producer}, FirstSeq: sequence}, Count: p.Count, Parts: []record.Part{p}}
 	}
 	withID := record.Part{Key: record.Key{7}}
 	got := dumpAfter(t,

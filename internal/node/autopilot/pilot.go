@@ -15,6 +15,7 @@ import (
 	"github.com/logd-io/logd/internal/base/defaults"
 	"github.com/logd-io/logd/internal/cluster/membership"
 	"github.com/logd-io/logd/internal/replica"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 // The defaults of Config.
@@ -183,7 +184,7 @@ func (p *Pilot) clean(ctx context.Context, d *delegate, dead *cleanup, probes *p
 		if isPostponed || errors.Is(err, replica.ErrPeersChanged) {
 			return // the next round decides again
 		}
-		if err != nil && (errors.Is(err, replica.ErrOutcomeUnknown) || ctx.Err() != nil) {
+		if err != nil && (errors.Is(err, apierr.OutcomeUnknown{}) || ctx.Err() != nil) {
 			p.cfg.Logger.Warn("a dead server may have been removed", "node", id, "err", err)
 			return
 		}

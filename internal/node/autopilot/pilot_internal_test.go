@@ -15,6 +15,7 @@ import (
 	"github.com/logd-io/logd/internal/replica"
 	"github.com/logd-io/logd/internal/replica/leader/packer"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 // racingReplica is a fake replica from whose configuration an operator removes a node just before the pilot does.
@@ -55,7 +56,7 @@ func TestCleanupKeepsMinQuorumBesideAnotherRemoval(t *testing.T) {
 		"too few would be left":   {"abc", "x", "c", 2, nil, "abx"},
 		"the next round retries":  {"abcd", "x", "d", 2, nil, "abc"},
 		"one round removes twice": {"abcde", "xy", "", 1, nil, "abcde"},
-		"a removal fails twice":   {"abc", "x", "", 3, []error{replica.ErrDraining, replica.ErrOutcomeUnknown}, "abc"},
+		"a removal fails twice":   {"abc", "x", "", 3, []error{apierr.Draining{}, apierr.OutcomeUnknown{}}, "abc"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			testutil.Bubble(t, func(t *testing.T) {

@@ -91,11 +91,11 @@ func TestAppendEndsWithTheFirstRefusal(t *testing.T) {
 		err    error
 		reason apierr.Reason
 	}{
-		"gap":              {&replica.GapError{Want: 4, Got: 9}, apierr.ReasonSequenceGap},
-		"fenced":           {&replica.FencedError{Epoch: 8}, apierr.ReasonFenced},
-		"unknown producer": {&replica.UnknownProducerError{}, apierr.ReasonUnknownProducer},
-		"leadership lost":  {replica.ErrOutcomeUnknown, apierr.ReasonOutcomeUnknown},
-		"not proposed":     {replica.ErrDraining, apierr.ReasonDraining},
+		"gap":              {apierr.SequenceGap{Want: 4, Got: 9}, apierr.ReasonSequenceGap},
+		"fenced":           {apierr.Fenced{Epoch: 8}, apierr.ReasonFenced},
+		"unknown producer": {apierr.UnknownProducer{}, apierr.ReasonUnknownProducer},
+		"leadership lost":  {apierr.OutcomeUnknown{}, apierr.ReasonOutcomeUnknown},
+		"not proposed":     {apierr.Draining{}, apierr.ReasonDraining},
 		// Whatever else goes wrong, the batch may have been appended.
 		"closed":          {replica.ErrClosed, apierr.ReasonOutcomeUnknown},
 		"a fatal fault":   {&replica.FatalError{Err: errors.New("disk")}, apierr.ReasonOutcomeUnknown},
@@ -124,12 +124,12 @@ func TestAppendEndsWithTheFirstRefusal(t *testing.T) {
 		want error
 	}{
 		"not leader": {&replica.NotLeaderError{LeaderID: otherID, Term: 9}, apierr.NotLeader{Leader: otherID, Address: "two:2", Term: 9}},
-		"draining":   {replica.ErrDraining, apierr.Draining{}},
+		"draining":   {apierr.Draining{}, apierr.Draining{}},
 		"disk low": {
 			&replica.DiskLowError{Low: []string{"b.00000002"}, Silent: []string{"c.00000003"}, RetryAfter: 1e9},
 			apierr.Overloaded{RetryAfter: 1e9, IsDiskLow: true, Why: "disk below its reserve on b.00000002, and no response from c.00000003: enlarge the disk, free up space outside data_dir, or lower log.reserve"},
 		},
-		"overloaded": {&replica.OverloadedError{RetryAfter: 2e9}, apierr.Overloaded{RetryAfter: 2e9}},
+		"overloaded": {apierr.Overloaded{RetryAfter: 2e9}, apierr.Overloaded{RetryAfter: 2e9}},
 		"invalid":    {&record.InvalidError{Field: "count", Why: "odd"}, apierr.Invalid{Field: "count", Why: "odd"}},
 	} {
 		t.Run("when submitted: "+name, func(t *testing.T) {
@@ -298,7 +298,7 @@ func TestProduceStreamEndsAtTheFirstFailure(t *testing.T) {
 	a, b, c := <-r.arrived, <-r.arrived, <-r.arrived
 	r.settle(a, nil)
 	r.settle(c, nil)
-	r.settle(b, replica.ErrOutcomeUnknown)
+	r.settle(b, apierr.OutcomeUnknown{})
 	resp, err := stream.Recv()
 	require.NoError(t, err)
 	require.Zero(t, resp.Offset)

@@ -212,7 +212,7 @@ func TestTransferThatFailsSaysWhy(t *testing.T) {
 		why  string
 	}{
 		"a cluster of one": {replica.ErrNoOtherVoter, codes.FailedPrecondition, "no other voter"},
-		"Raft gave up":     {&replica.TransferError{Err: errors.New("leadership transfer timeout")}, codes.Unavailable, "transfer failed: leadership transfer timeout"},
+		"Raft gave up":     {apierr.Failed{Why: "leadership transfer failed: leadership transfer timeout"}, codes.Unavailable, "transfer failed: leadership transfer timeout"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := start(t)
@@ -365,7 +365,7 @@ type fixedRemoval struct {
 func (r fixedRemoval) RemovePeerFrom(context.Context, string, []replica.Peer) error { return r.err }
 
 func TestARemovalThatMayTakeEffectLogsItsCaller(t *testing.T) {
-	for outcome, lines := range map[error]int{nil: 1, replica.ErrOutcomeUnknown: 1, replica.ErrDraining: 0} {
+	for outcome, lines := range map[error]int{nil: 1, apierr.OutcomeUnknown{}: 1, apierr.Draining{}: 0} {
 		log := new(testutil.Log)
 		r := start(t, func(c *server.Config) {
 			c.Replica, c.Logger = fixedRemoval{c.Replica, outcome}, hclog.New(&hclog.LoggerOptions{Output: log})

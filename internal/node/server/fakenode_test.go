@@ -24,6 +24,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/testutil/memfs"
 	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/commitlog"
 )
 
@@ -213,12 +214,12 @@ func (n *node) WaitPosition(ctx context.Context, pos record.Position, bound time
 	ctx, cancel := context.WithTimeout(ctx, bound)
 	defer cancel()
 	if v := n.View(); v.IsLeader && pos > record.Position(n.Visible()) {
-		return &replica.PositionUnknownError{Next: record.Position(n.Visible())}
+		return apierr.PositionUnknown{Visible: n.Visible()}
 	}
 	n.waits.Add(1)
 	defer n.waits.Add(-1)
 	if pos > 0 && n.records.Wait(ctx, uint64(pos-1)) != nil {
-		return &replica.BehindError{Next: record.Position(n.Visible())}
+		return apierr.Behind{Visible: n.Visible()}
 	}
 	return nil
 }

@@ -62,7 +62,7 @@ func TestAPartlyDeletedGroupIsAnUnknownOutcome(t *testing.T) {
 	d := entry.GroupDeletion{Name: "g", Version: r.join("g").Version, Topics: []string{"orders"}, WithGroup: true}
 	require.Equal(t, machine.GroupNotEmpty, call(r.real.DeleteGroup(r.ctx, d)).ok(t))
 	d.Topics = slices.Repeat(d.Topics, record.MaxCommitOffsets+1)
-	require.ErrorIs(t, call(r.real.DeleteGroup(r.ctx, d)).err, replica.ErrOutcomeUnknown)
+	require.ErrorIs(t, call(r.real.DeleteGroup(r.ctx, d)).err, apierr.OutcomeUnknown{})
 }
 
 func TestCommitsAndJoinsChargeTheSameShare(t *testing.T) {

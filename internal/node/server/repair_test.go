@@ -154,7 +154,7 @@ func (n *node) CompareHash(name string, index, _ uint64) (bool, uint64, error) {
 	case name != "n2":
 		return false, 0, &record.InvalidError{Field: "name", Why: name}
 	case index > 20:
-		return false, 0, &replica.BehindError{Next: 7}
+		return false, 0, apierr.Behind{Visible: 7}
 	}
 	return index < 10, 10 * index, nil
 }

@@ -62,7 +62,7 @@ func TestARequestIDIsForOneRecord(t *testing.T) {
 
 func TestARequestIDInFlightIsReportedAsSuch(t *testing.T) {
 	r := start(t)
-	r.refuseWith(func(replica.Batch) error { return &replica.ReusedError{InFlight: true} })
+	r.refuseWith(func(replica.Batch) error { return apierr.RequestIDReused{UnderWay: true} })
 	require.Equal(t, apierr.RequestIDReused{UnderWay: true}, call(r.client().Produce(withRequestID(t, "1"), &logv1.ProduceRequest{})).refusal(t))
 }
 
@@ -74,11 +74,11 @@ func TestAReusedRequestIDFoundLate(t *testing.T) {
 	r.hold()
 	c, done := r.client(), make(chan error, 1)
 	go func() { done <- call(c.Produce(withRequestID(t, "1"), &logv1.ProduceRequest{})).err }()
-	r.settle(<-r.arrived, new(replica.ReusedError))
+	r.settle(<-r.arrived, apierr.RequestIDReused{})
 	require.Equal(t, apierr.ReasonRequestIDReused, apierr.ReasonOf(<-done))
 
 	s := r.append()
 	require.NoError(t, s.Send(batch(0, "other")))
-	r.settle(<-r.arrived, new(replica.ReusedError))
+	r.settle(<-r.arrived, apierr.RequestIDReused{})
 	require.Equal(t, apierr.ReasonOutcomeUnknown, apierr.ReasonOf(call(s.Recv()).err))
 }

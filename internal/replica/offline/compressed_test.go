@@ -34,7 +34,7 @@ func startCompressed(t *testing.T) *server {
 		}
 		spread := p
 		spread.Topic = "wide"
-		pending, err := s.Submit(replica.Batch{Parts: []record.Part{p, spread}, Count: 40, Timestamp: time.Now().UnixNano(), ReadsLocations: true})
+		pending, err := s.Submit(replica.Batch{Parts: []record.Part{p, spread}, Count: 40, Timestamp: time.Now().UnixNano(), Client: replica.Client{ReadsLocations: true}})
 		require.NoError(t, err)
 		_, err = pending.Wait(t.Context())
 		require.NoError(t, err)

@@ -99,7 +99,7 @@ func (s *server) stop() {
 }
 
 func (s *server) submit(parts ...record.Part) []replica.PartResult {
-	b := replica.Batch{Producer: [16]byte{byte(s.View().Term)}, FirstSeq: s.seq, Parts: parts, Timestamp: time.Now().UnixNano()}
+	b := replica.Batch{Sequence: replica.Sequence{Producer: [16]byte{byte(s.View().Term)}, FirstSeq: s.seq}, Parts: parts, Timestamp: time.Now().UnixNano()}
 	for _, p := range parts {
 		b.Count += p.Count
 	}

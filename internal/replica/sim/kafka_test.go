@@ -13,6 +13,7 @@ import (
 
 	"github.com/logd-io/logd/internal/replica"
 	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 // kafkaClient produces as a Kafka client and its proxy do together. Its partitions get the records of native writers too.
@@ -175,8 +176,8 @@ func (k *kafkaBatch) withPredecessor(hasPredecessor bool) []record.Part {
 func (c *kafkaClient) takeResult(n *simNode, s *kafkaStream, res replica.Result) bool {
 	k := s.open[0]
 	c.o.checkKafkaResult(n, k, res)
-	_, isGap := errors.AsType[*replica.GapError](res.Parts[0].Err)
-	_, isFenced := errors.AsType[*replica.FencedError](res.Parts[0].Err)
+	_, isGap := errors.AsType[apierr.SequenceGap](res.Parts[0].Err)
+	_, isFenced := errors.AsType[apierr.Fenced](res.Parts[0].Err)
 	_, isInvalid := errors.AsType[*record.InvalidError](res.Parts[0].Err)
 	switch {
 	case res.Parts[0].Err == nil:
@@ -209,7 +210,7 @@ func (c *kafkaClient) sendOne(b replica.Batch, k *kafkaBatch) (n *simNode, _ rep
 		return nil, replica.PartResult{}, false
 	}
 	c.o.checkKafkaResult(n, k, res)
-	return n, res.Parts[0], !errors.Is(res.Parts[0].Err, replica.ErrOutcomeUnknown)
+	return n, res.Parts[0], !errors.Is(res.Parts[0].Err, apierr.OutcomeUnknown{})
 }
 
 // sendPlain sends the batch of a producer that is not idempotent. Only the proxy's own sequence hides its retries.
@@ -241,7 +242,7 @@ func (c *kafkaClient) sendOutOfOrder(n *simNode, s *kafkaStream) {
 	if last := s.acked[len(s.acked)-1].parts; c.rng.IntN(2) == 0 && countOf(last) != countOf(k.parts) {
 		k.parts[0].Kafka.Sequence = last[0].Kafka.Sequence
 	}
-	if n, res, ok := c.sendOne(c.batchOf(n, k.parts...), k); ok && !errors.As(res.Err, new(*replica.GapError)) {
+	if n, res, ok := c.sendOne(c.batchOf(n, k.parts...), k); ok && !errors.As(res.Err, new(apierr.SequenceGap)) {
 		c.violateUnlessRecreated(n, s, "gives %+v to the sequence %d", res, k.parts[0].Kafka.Sequence)
 	}
 	c.beginEpoch(s) // a late copy of that batch could have the right sequence by then
@@ -251,7 +252,7 @@ func (c *kafkaClient) sendOutOfOrder(n *simNode, s *kafkaStream) {
 func (c *kafkaClient) sendFromOldEpoch(n *simNode, s *kafkaStream) {
 	k := c.makeBatch(n, s.partition, s.next)
 	k.parts[0].Kafka.Epoch--
-	if n, res, ok := c.sendOne(c.batchOf(n, k.parts...), k); ok && !errors.As(res.Err, new(*replica.FencedError)) {
+	if n, res, ok := c.sendOne(c.batchOf(n, k.parts...), k); ok && !errors.As(res.Err, new(apierr.Fenced)) {
 		c.violateUnlessRecreated(n, s, "gives %+v to the epoch before", res)
 	}
 	if s.topic != c.o.topicNamed(s.partition) {

@@ -14,6 +14,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/probe"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 // framed frames messages as producers do.
@@ -81,7 +82,7 @@ func (p *simProxy) resetProducer() {
 func (p *simProxy) addBatch(n *simNode) {
 	count := uint64(1 + p.rng.IntN(3))
 	b := openBatch{since: p.w.o.nextAcked()}
-	b.batch = replica.Batch{Producer: p.id, PrincipalHash: 7, Epoch: p.epoch, FirstSeq: p.seq, Timestamp: n.stamp()}
+	b.batch = replica.Batch{Sequence: replica.Sequence{Producer: p.id, PrincipalHash: 7, Epoch: p.epoch, FirstSeq: p.seq}, Timestamp: n.stamp()}
 	b.batch.Principal = []string{"busy", "busy", "busy", "busy", "steady", "steady", "quiet"}[p.rng.IntN(7)]
 	again, known := p.withID.pick(p.rng)
 	switch k := p.rng.IntN(12); {
@@ -186,9 +187,9 @@ func (p *simProxy) awaitOldest() bool {
 	if !p.target.alive.Load() {
 		return false
 	}
-	var unknown *replica.UnknownProducerError
-	var gap *replica.GapError
-	var fence *replica.FencedError
+	var unknown apierr.UnknownProducer
+	var gap apierr.SequenceGap
+	var fence apierr.Fenced
 	first := &p.open[0]
 	switch {
 	case err == nil:
@@ -256,7 +257,7 @@ func (p *simProxy) run() {
 
 // sendInvalid sends a batch that a producer must not send, and expects a refusal.
 func (p *simProxy) sendInvalid(n *simNode) {
-	b := openBatch{batch: replica.Batch{Producer: p.id, PrincipalHash: 7, Epoch: p.epoch, FirstSeq: p.seq + 100, Count: 1}, msgs: []string{fmt.Sprintf("mischief %d", p.rng.Uint64())}}
+	b := openBatch{batch: replica.Batch{Sequence: replica.Sequence{Producer: p.id, PrincipalHash: 7, Epoch: p.epoch, FirstSeq: p.seq + 100}, Count: 1}, msgs: []string{fmt.Sprintf("mischief %d", p.rng.Uint64())}}
 	kind := p.rng.IntN(5)
 	switch kind {
 	case 0: // a gap
@@ -311,7 +312,7 @@ func (w *world) produceAnonymously(rng *rand.Rand) {
 			case err == nil && n.alive.Load():
 				w.o.checkAck(n, res, []string{msg}, since)
 				decided = true
-			case err != nil && n.alive.Load() && (errors.As(err, &notLeader) || errors.Is(err, replica.ErrDraining)):
+			case err != nil && n.alive.Load() && (errors.As(err, &notLeader) || errors.Is(err, apierr.Draining{})):
 			default:
 				w.o.noteUnknownOutcome(msg)
 			}
@@ -337,7 +338,7 @@ func (w *world) reader(rng *rand.Rand) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		err := n.r.WaitPosition(ctx, record.Position(next), 50*time.Millisecond)
 		cancel()
-		var beyond *replica.PositionUnknownError
+		var beyond apierr.PositionUnknown
 		if errors.As(err, &beyond) && n.alive.Load() {
 			w.o.violate("committed stays readable", "%s leads and knows no position %d: %v", n.id, next, err)
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 // The rules for partitions, and for the batches of Kafka's clients.
@@ -117,7 +118,7 @@ func (o *oracle) checkLocations(n *simNode, b *replica.Batch, res replica.Result
 				if !r.Duplicate {
 					o.checkCopies(n, b.Parts[i:], r, since)
 				}
-			case errors.Is(r.Err, replica.ErrOutcomeUnknown):
+			case errors.Is(r.Err, apierr.OutcomeUnknown{}):
 			case isInLog && !mayBeEarlier:
 				o.violateLocked("acknowledged", "%s refuses %q, which is in the log: %v", n.id, records, r.Err)
 			}

@@ -110,7 +110,7 @@ func (p *simWriter) text() string { return tag("w %d/%d", p.number, uint32(p.uni
 
 // batchOf returns a batch without a producer id.
 func (p *simWriter) batchOf(n *simNode, parts ...record.Part) replica.Batch {
-	return replica.Batch{Count: countOf(parts), Parts: parts, Timestamp: n.stamp(), ReadsLocations: true, Principal: fmt.Sprint("writer ", p.number)}
+	return replica.Batch{Count: countOf(parts), Parts: parts, Timestamp: n.stamp(), Client: replica.Client{ReadsLocations: true, Principal: fmt.Sprint("writer ", p.number)}}
 }
 
 // sequence makes the cluster recognize b if it is sent again. Each batch begins an epoch, so none depends on an earlier one.

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/replica"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 const (
@@ -46,7 +47,7 @@ func rollingRestart(t *testing.T) (written, unknown int64) {
 					switch err := w.write(fmt.Sprintf("%d/%d", i, n)); {
 					case err == nil:
 						done.Add(1)
-					case errors.Is(err, replica.ErrOutcomeUnknown) || errors.Is(err, context.DeadlineExceeded):
+					case errors.Is(err, apierr.OutcomeUnknown{}) || errors.Is(err, context.DeadlineExceeded):
 						lost.Add(1)
 					}
 				}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/logd-io/logd/internal/replica"
 	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 // simNames are the topics of a simulation. Some nodes allow only three beside the default one.
@@ -119,7 +120,7 @@ func (o *oracle) checkPartAcks(n *simNode, b *replica.Batch, res replica.Result)
 			if !slices.ContainsFunc(o.model.topics, func(t *simTopic) bool { return t.name == p.Topic && t.has(r.Offset, want, res.Position) }) {
 				o.violateLocked("acknowledged", "%s acknowledges %q at offset %d of %s, below position %d", n.id, want, r.Offset, p.Topic, res.Position)
 			}
-		case errors.Is(r.Err, replica.ErrOutcomeUnknown) && !errors.As(r.Err, new(*replica.PartialRetryError)):
+		case errors.Is(r.Err, apierr.OutcomeUnknown{}) && !isPartialRetry(r.Err):
 			o.counts.PartsUnknown++
 			if !res.Duplicate {
 				o.violateLocked("acknowledged", "%s does not know the outcome of the new part %q", n.id, want)
@@ -137,4 +138,10 @@ func (o *oracle) checkPartAcks(n *simNode, b *replica.Batch, res replica.Result)
 func (t *simTopic) has(offset record.Offset, want []string, below record.Position) bool {
 	return int(offset)+len(want) <= len(t.records) && slices.EqualFunc(t.records[offset:][:len(want)], want,
 		func(r simRecord, text string) bool { return r.text == text && r.position < below })
+}
+
+// isPartialRetry reports whether err says that only some parts of a group are known by its request id.
+func isPartialRetry(err error) bool {
+	unknown, _ := errors.AsType[apierr.OutcomeUnknown](err)
+	return unknown.Topic != ""
 }

@@ -8,11 +8,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/logd-io/logd/internal/replica"
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/replica/state/manifest"
 	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 // The topics of transactions. The first follows retention, and the second is compacted.
@@ -149,7 +149,7 @@ func (c *transactionClient) produce(topic, text string) bool {
 		b := c.batchOf(n, part)
 		b.Principal = c.id // the sequences of a producer id belong to one principal
 		n, res, err := c.attempt(b)
-		if err == nil && n.alive.Load() && !errors.Is(res.Parts[0].Err, replica.ErrOutcomeUnknown) {
+		if err == nil && n.alive.Load() && !errors.Is(res.Parts[0].Err, apierr.OutcomeUnknown{}) {
 			c.sequences[topic]++
 			return res.Parts[0].Err == nil
 		}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/logd-io/logd/internal/base/limits/throttle"
 	"github.com/logd-io/logd/internal/replica"
+	"github.com/logd-io/logd/internal/replica/leader/batcher"
 	"github.com/logd-io/logd/internal/replica/leader/dispatch"
 	"github.com/logd-io/logd/internal/replica/state/identity"
 	"github.com/logd-io/logd/internal/replica/state/machine"
@@ -25,8 +26,8 @@ import (
 	"github.com/logd-io/logd/pkg/commitlog"
 )
 
-// consumerRetryAfter is the retry delay for a caller that has met a limit of waiting calls or of records in flight.
-const consumerRetryAfter = 100 * time.Millisecond
+// bucketRetryAfter is the retry delay for a call whose records the node has requested from the bucket.
+const bucketRetryAfter = 100 * time.Millisecond
 
 // Errors is the one place where domain errors become gRPC statuses.
 type Errors struct {
@@ -65,54 +66,36 @@ func (e Errors) Status(method string, err error) error {
 	return status.Error(codes.Internal, "internal error; the node's log has the details")
 }
 
-// toAPIError translates a domain error. It returns nil for any other error.
+// toAPIError translates the errors of the layers below the leader, and those that need what only the server knows: an
+// address, the catalog's figures, or what the caller may see. It returns nil for any other error. The leader layer
+// returns the kinds of apierr itself, so they need no case.
 func (e Errors) toAPIError(err error) error {
 	var (
+		unknown    apierr.OutcomeUnknown
 		notLeader  *replica.NotLeaderError
-		overload   *replica.OverloadedError
-		partial    *replica.PartialRetryError
-		reused     *replica.ReusedError
 		diskLow    *replica.DiskLowError
 		emptyLog   *replica.EmptyLogError
 		invalid    *record.InvalidError
-		gap        *replica.GapError
-		fenced     *replica.FencedError
-		unknown    *replica.UnknownProducerError
-		behind     *replica.BehindError
-		position   *replica.PositionUnknownError
 		mismatch   *identity.MismatchError
-		taken      *replica.NameTakenError
-		tooOld     *replica.TooOldError
-		transfer   *replica.TransferError
 		fatal      *replica.FatalError
 		outOfRange *commitlog.OutOfRangeError
 		corrupt    *commitlog.CorruptError
 		logFatal   *commitlog.FatalError
 		topic      *replica.TopicError
 		format     *replica.FormatError
-		growth     *replica.GrowthError
 		throttled  *throttle.Error
 		consumer   *dispatch.RefusedError
-		limited    *dispatch.LimitError
-		conflict   *replica.KeyConflictError
-		lookup     *replica.LookupError
-		leftOut    *replica.LeftOutError
+		lookup     *batcher.LookupError
 		evicted    *pack.BucketError
 		bare       *catalog.PartitionedError
 		restoring  *catalog.TopicRestoreError
 	)
 	switch {
+	case errors.As(err, &unknown):
+		// This case is the first, since err may also wrap a refusal. After that, the caller would send its records again.
+		return unknown
 	case errors.As(err, &notLeader):
 		return apierr.NotLeader{Leader: notLeader.LeaderID, Address: e.Address(notLeader.LeaderID), Term: notLeader.Term}
-	case errors.As(err, &partial):
-		// An earlier call with this request id has appended some of the records, so a refusal would be untrue.
-		return apierr.OutcomeUnknown{Topic: partial.Topic, Offset: uint64(partial.Offset)}
-	case errors.Is(err, replica.ErrOutcomeUnknown): // before the refusals, because it may wrap one
-		return apierr.OutcomeUnknown{}
-	case errors.As(err, &reused):
-		return apierr.RequestIDReused{Offset: uint64(reused.Offset), UnderWay: reused.InFlight}
-	case errors.As(err, &overload):
-		return apierr.Overloaded{RetryAfter: overload.RetryAfter, Why: overload.Why}
 	case errors.As(err, &throttled):
 		return apierr.Overloaded{RetryAfter: throttled.After, Why: throttled.Error(), Limit: throttled.Limit}
 	case errors.As(err, &diskLow):
@@ -121,13 +104,6 @@ func (e Errors) toAPIError(err error) error {
 		return apierr.NotSent{Why: emptyLog.Why}
 	case errors.As(err, &invalid):
 		return recorderr.ToAPI(err)
-	case errors.As(err, &growth):
-		return apierr.BatchGrowth{Topic: growth.Topic, PerRecord: uint64(growth.PerRecord)}
-	case errors.As(err, &conflict):
-		return apierr.KeyConflict{
-			Topic: conflict.Topic, TopicID: conflict.TopicID, Key: string(conflict.Key), Exists: conflict.Exists, Offset: uint64(conflict.Offset),
-			IsErased: conflict.IsErased, HasPartition: conflict.HasPartition, Partition: conflict.Partition,
-		}
 	case errors.As(err, &lookup):
 		return e.lookupRefusal(lookup)
 	case errors.As(err, &topic) && topic.Verdict == machine.NoKeys:
@@ -139,17 +115,13 @@ func (e Errors) toAPIError(err error) error {
 		return e.partitioned(bare.Topic)
 	case errors.As(err, &topic):
 		return cmp.Or(e.topicLimitRefusal(topic), topicRefusal(topic))
-	case errors.As(err, &leftOut): // before the refusal that it wraps
-		return apierr.AlreadyDone{Topic: leftOut.Cursor.Topic, Name: leftOut.Cursor.Name, Why: leftOut.Why}
 	case errors.As(err, &consumer):
 		return cmp.Or(e.consumerLimitRefusal(consumer), consumerRefusal(consumer))
-	case errors.As(err, &limited):
-		return apierr.Overloaded{RetryAfter: consumerRetryAfter, Why: limited.Why, Limit: "consumers"}
 	case errors.As(err, &format):
 		return apierr.Failed{Why: format.Error()}
 	case errors.As(err, &evicted): // proxies of all versions retry OVERLOADED, keep its text, and do not blame the node
 		if evicted.Cause == nil {
-			return apierr.Overloaded{RetryAfter: consumerRetryAfter, Why: evicted.Error(), Bucket: apierr.BucketSlow}
+			return apierr.Overloaded{RetryAfter: bucketRetryAfter, Why: evicted.Error(), Bucket: apierr.BucketSlow}
 		}
 		return apierr.Overloaded{RetryAfter: time.Second, Why: evicted.Error(), Bucket: apierr.BucketFailing}
 	case errors.As(err, &restoring): // as for the bucket, OVERLOADED makes proxies and clients of all versions retry
@@ -158,31 +130,13 @@ func (e Errors) toAPIError(err error) error {
 		return apierr.Behind{}
 	case errors.As(err, new(*catalog.OpenError)):
 		return apierr.NotRead{Why: ExplainLookup("", err)}
-	case errors.As(err, &gap):
-		return apierr.SequenceGap{Want: gap.Want, Got: gap.Got}
-	case errors.As(err, &fenced):
-		return apierr.Fenced{Epoch: fenced.Epoch}
-	case errors.As(err, &unknown):
-		return apierr.UnknownProducer{}
-	case errors.As(err, &behind):
-		return apierr.Behind{Visible: uint64(behind.Next)}
-	case errors.As(err, &position):
-		return apierr.PositionUnknown{Visible: uint64(position.Next)}
 	case errors.As(err, &mismatch):
 		return apierr.Invalid{Field: "cluster_id", Why: mismatch.Error()}
-	case errors.As(err, &taken):
-		return apierr.Invalid{Field: "id", Why: taken.Error()}
-	case errors.As(err, &tooOld):
-		return apierr.Invalid{Field: "id", Why: tooOld.Error()}
-	case errors.Is(err, replica.ErrNoOtherVoter):
-		return apierr.Precondition{Why: replica.ErrNoOtherVoter.Error()}
-	case errors.As(err, &transfer):
-		return apierr.Failed{Why: transfer.Error()}
 	case errors.As(err, &outOfRange):
 		return apierr.OutOfRange{Offset: outOfRange.Offset, Lowest: outOfRange.Lowest, Next: outOfRange.Next}
 	case errors.As(err, &corrupt):
 		return apierr.Corrupt{}
-	case errors.Is(err, replica.ErrDraining), errors.Is(err, replica.ErrClosed), errors.Is(err, replica.ErrNotRunning),
+	case errors.Is(err, apierr.Draining{}), errors.Is(err, replica.ErrClosed), errors.Is(err, replica.ErrNotRunning),
 		errors.Is(err, replica.ErrRaftStopped), errors.Is(err, commitlog.ErrClosed),
 		errors.As(err, &fatal), errors.As(err, &logFatal):
 		return apierr.Draining{}
@@ -209,7 +163,7 @@ func (e Errors) partitionedWrite(refused *replica.TopicError) error {
 }
 
 // lookupRefusal translates the leader's failure to look a key up.
-func (e Errors) lookupRefusal(lookup *replica.LookupError) error {
+func (e Errors) lookupRefusal(lookup *batcher.LookupError) error {
 	doubtful, isDoubtful := errors.AsType[*catalog.DoubtfulKeyError](lookup.Cause)
 	if !isDoubtful {
 		return apierr.NotSent{Why: ExplainLookup(lookup.Topic, lookup.Cause)}
@@ -306,21 +260,13 @@ func consumerRefusal(e *dispatch.RefusedError) error {
 // unless err proves that it was not appended. This matters because a caller takes every error except an unknown outcome
 // as permission to send the batch again.
 func OutcomeError(err error) error {
-	var (
-		notLeader *replica.NotLeaderError
-		overload  *replica.OverloadedError
-		invalid   *record.InvalidError
-		gap       *replica.GapError
-		fenced    *replica.FencedError
-		unknown   *replica.UnknownProducerError
-		topic     *replica.TopicError
-	)
+	topic, isVerdict := errors.AsType[*replica.TopicError](err)
 	switch {
-	case errors.Is(err, replica.ErrOutcomeUnknown), errors.Is(err, replica.ErrDraining),
-		errors.As(err, &notLeader), errors.As(err, &overload), errors.As(err, &invalid),
-		errors.As(err, &gap), errors.As(err, &fenced), errors.As(err, &unknown),
-		errors.As(err, &topic) && topic.Verdict == machine.TopicFull:
+	case errors.Is(err, apierr.OutcomeUnknown{}), errors.Is(err, apierr.Draining{}), errors.Is(err, apierr.UnknownProducer{}),
+		errors.As(err, new(*replica.NotLeaderError)), errors.As(err, new(*record.InvalidError)),
+		errors.As(err, new(apierr.Overloaded)), errors.As(err, new(apierr.SequenceGap)), errors.As(err, new(apierr.Fenced)),
+		isVerdict && topic.Verdict == machine.TopicFull:
 		return err
 	}
-	return fmt.Errorf("%w: %w", replica.ErrOutcomeUnknown, err)
+	return fmt.Errorf("%w: %w", apierr.OutcomeUnknown{}, err)
 }

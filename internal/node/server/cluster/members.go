@@ -127,7 +127,7 @@ func (m *Members) Join(ctx context.Context, req *nodev1.JoinRequest) (*nodev1.Jo
 			"%s was removed from the cluster, and a removed id does not come back: stop it and move its data_dir aside, then it joins as a new node", req.GetId())}
 	}
 	if err := m.Replica.AddNonvoter(ctx, req.GetId()); err != nil {
-		return nil, fmt.Errorf("join %s: %w", req.GetId(), err)
+		return nil, err
 	}
 	m.Logger.Info("node joined as non-voter", "node", req.GetId(), "address", req.GetRpcAddr())
 	return &nodev1.JoinResponse{ClusterId: v.ClusterID}, nil
@@ -179,13 +179,13 @@ func (m *Members) TransferLeadership(ctx context.Context, req *nodev1.TransferLe
 	if notLeaderErr != nil {
 		leader, err := m.Replica.PassTransfer(ctx, target)
 		if err != nil {
-			return nil, fmt.Errorf("transfer leadership: %w", err)
+			return nil, err
 		}
 		return &nodev1.TransferLeadershipResponse{LeaderId: leader}, nil
 	}
 	if target != m.NodeID {
 		if err := m.Replica.Transfer(ctx, target); err != nil {
-			return nil, fmt.Errorf("transfer leadership: %w", err)
+			return nil, err
 		}
 	}
 	for {
@@ -264,7 +264,7 @@ func (m *Members) tryRemoval(ctx context.Context, id string, isForced bool) erro
 	}
 	// The replica refuses if the configuration is no longer the one that was checked.
 	if err := remove(ctx, id, peers); err != nil {
-		if errors.Is(err, replica.ErrOutcomeUnknown) || ctx.Err() != nil { // Raft may still commit the entry
+		if errors.Is(err, apierr.OutcomeUnknown{}) || ctx.Err() != nil { // Raft may still commit the entry
 			m.Logger.Warn("peer may have been removed", "by", call.CallerOf(ctx).Identity.Name, "node", id, "err", err)
 		}
 		return fmt.Errorf("remove %s: %w", id, err)

@@ -179,7 +179,7 @@ func (s *Service) submitAndWait(ctx context.Context, w write, size int) (r repli
 	}
 	r, err = b.pending.Result()
 	b.trace.settled(r, err)
-	if _, reused := errors.AsType[*replica.ReusedError](err); reused {
+	if _, reused := errors.AsType[apierr.RequestIDReused](err); reused {
 		return r, err // the record certainly was not appended
 	}
 	if err != nil {

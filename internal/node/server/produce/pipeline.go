@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/status"
 
 	"github.com/logd-io/logd/internal/base/rpc/burst"
 	"github.com/logd-io/logd/internal/base/wait"
@@ -381,5 +382,6 @@ func (p *pipeline) refuse(b submission, refusal error) error {
 	if p.count == b.number {
 		return refusal
 	}
-	return fmt.Errorf("a record was refused (%s); the records after it: %w", refusal.Error(), apierr.OutcomeUnknown{})
+	unknown := fmt.Errorf("a record was refused (%s); the records after it: %w", refusal.Error(), apierr.OutcomeUnknown{})
+	return status.Convert(unknown).Err() // call.Errors would keep only the kind, and drop the text
 }

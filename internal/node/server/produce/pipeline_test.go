@@ -15,6 +15,7 @@ import (
 	"github.com/logd-io/logd/internal/node/server/call"
 	"github.com/logd-io/logd/internal/replica"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 // ackStream forwards each one-byte acknowledgement to a channel.
@@ -71,7 +72,7 @@ func TestGatheredAcknowledgementsWaitForNoLaterBatch(t *testing.T) {
 		close(batches[4].done)
 		close(batches[2].done)
 		require.Equal(t, []byte{3, 4}, sent())
-		require.ErrorIs(t, <-ended, replica.ErrOutcomeUnknown)
+		require.ErrorIs(t, <-ended, apierr.OutcomeUnknown{})
 	})
 }
 

@@ -47,7 +47,7 @@ type Service struct {
 // prepareParts checks each group of parts, and returns them as one write. It modifies the parts in place: it converts
 // their records to the stored form, or marks them as refused.
 func (s *Service) prepareParts(by call.Caller, parts []record.Part) write {
-	w := write{batch: replica.Batch{Parts: parts, ReadsLocations: true, Timestamp: s.Clock.Await().Stamp.UnixNano()}}
+	w := write{batch: replica.Batch{Parts: parts, Client: replica.Client{ReadsLocations: true}, Timestamp: s.Clock.Await().Stamp.UnixNano()}}
 	bytesLeft := entry.MaxBatchBytes
 	if w.batch.IsKafka() {
 		bytesLeft = record.MaxKafkaBatch

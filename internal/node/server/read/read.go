@@ -347,7 +347,7 @@ func (q *readCall) translateError(err error) error {
 		if e := new(commitlog.OutOfRangeError); errors.As(err, &e) {
 			return apierr.OutOfRange{Offset: e.Offset, Lowest: e.Lowest, Next: e.Next}.At(uint64(q.topic.Position))
 		}
-	case errors.As(err, new(apierr.Behind)), errors.As(err, new(*replica.BehindError)):
+	case errors.As(err, new(apierr.Behind)):
 		_ = q.lookupLocal() // if it fails, the result of the last lookup is used
 		return apierr.Behind{Visible: uint64(q.topic.Next)}
 	}

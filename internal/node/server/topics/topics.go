@@ -205,7 +205,7 @@ func declaredTopicError(name, advice string) error {
 func (s *Service) describeChanged(ctx context.Context, name string) (*logv1.Topic, error) {
 	_, described, err := s.describeNamed(ctx, name)
 	if err != nil && !errors.As(err, new(apierr.TopicNotFound)) {
-		return nil, call.OutcomeError(err)
+		return nil, apierr.OutcomeUnknown{}
 	}
 	return described, err
 }

@@ -7,12 +7,12 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/internal/replica"
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/commitlog"
 )
 
@@ -46,8 +46,8 @@ func TestADescriptionOfATopicWaitsForTheRepairOfTheIndex(t *testing.T) {
 	}{
 		"an intact index":   {0, time.Hour, 0, nil},
 		"a quick repair":    {3 * time.Second, time.Hour, 3 * time.Second, nil},
-		"a slow repair":     {time.Minute, time.Hour, repairTimeout + repairPause, replica.ErrOutcomeUnknown},
-		"an early deadline": {time.Minute, time.Second, time.Second, replica.ErrOutcomeUnknown},
+		"a slow repair":     {time.Minute, time.Hour, repairTimeout + repairPause, apierr.OutcomeUnknown{}},
+		"an early deadline": {time.Minute, time.Second, time.Second, apierr.OutcomeUnknown{}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			testutil.Bubble(t, func(t *testing.T) {

@@ -54,7 +54,7 @@ type producerCall struct {
 func (svc *Service) Transact(ctx context.Context, req *nodev1.TransactRequest) (*nodev1.TransactResponse, error) {
 	c := &producerCall{Service: svc, by: call.CallerOf(ctx)}
 	c.entry = entry.TransactionCall{ID: string(req.GetTransactionalId()), Ticket: req.GetTicket()}
-	c.entry.Owner = (&replica.Batch{Principal: c.by.Principal}).HashPrincipal()
+	c.entry.Owner = replica.Client{Principal: c.by.Principal}.HashPrincipal()
 	if id, epoch := req.GetProducerId(), req.GetEpoch(); id >= 0 {
 		// A client may name the id 0 or a negative epoch. Neither must pass for the absence of a producer, nor match a real one.
 		c.entry.Producer = entry.Producer{ID: id, Epoch: uint16(epoch)}

@@ -1,5 +1,5 @@
-// Package admit decides whether a batch may enter the log, and gives it its final form. Every produce, acknowledgement
-// and commit of a cursor comes through here on its way to the batcher.
+// Package admit decides whether a batch may enter the log, and gives it its final form. Every produce comes through here
+// on its way to the batcher. Progress, such as a lease or an ack, has no records, and needs only the checks of the node.
 //
 // The work is divided into passes, each with one concern and one file. Submitter.submit lists them in order. They do
 // what the state machine cannot: that has no index of keys, reads no records, and knows nothing of disks.
@@ -21,9 +21,9 @@ import (
 
 	"github.com/logd-io/logd/internal/base/observe/loglimit"
 	"github.com/logd-io/logd/internal/replica/leader/batcher"
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 // Config connects a Submitter with its replica.
@@ -37,12 +37,6 @@ type Config struct {
 	Transaction func(id string) record.Transaction
 	// Stamp returns the timestamp for a batch that the leader makes itself, in unix ns.
 	Stamp func() int64
-
-	// These make two errors whose types belong to the API of package replica. GrowthError refuses a batch that would be
-	// too large once each record of an append-only topic has gained perRecord bytes. LeftOutError refuses a dead letter
-	// that a redrive must pass over.
-	GrowthError  func(topic string, perRecord int) error
-	LeftOutError func(cursor record.Consumer, why string) error
 
 	Catalog   *catalog.Catalog
 	Consumers Consumers
@@ -64,6 +58,8 @@ type Leader interface {
 	IsInDoubt() bool
 	// Queue passes a batch to the batcher.
 	Queue(b batcher.Batch) (*batcher.PendingBatch, error)
+	// QueueProgress does the same for progress.
+	QueueProgress(p batcher.Progress) (*batcher.PendingBatch, error)
 }
 
 // Consumers is what the passes need of a *dispatch.Dispatcher.
@@ -118,7 +114,7 @@ func (s *Submitter) submit(b batcher.Batch, keyRetries int) (*batcher.PendingBat
 	if err := b.Check(); err != nil {
 		return nil, err
 	}
-	leader, err := s.checkNode(&b)
+	leader, err := s.leaderForRecords()
 	if err != nil {
 		return nil, err
 	}
@@ -148,31 +144,52 @@ func (s *Submitter) submit(b batcher.Batch, keyRetries int) (*batcher.PendingBat
 	b.Compress(s.framesOf)
 
 	// Between two measurements of the disk, fast producers could otherwise use up the whole reserve.
-	s.cfg.Reserve.Note(int64(b.RecordBytes() + entry.MarksSize(b.Marks...)))
+	s.cfg.Reserve.Note(int64(b.RecordBytes()))
 	return leader.Queue(b)
 }
 
-// checkNode returns the leader that takes the batch, or the reason why this node cannot.
-func (s *Submitter) checkNode(b *batcher.Batch) (Leader, error) {
+// SubmitProgress queues progress. It does not wait for the commit. After an error, nothing is queued.
+func (s *Submitter) SubmitProgress(p batcher.Progress) (*batcher.PendingBatch, error) {
+	if err := p.Check(); err != nil {
+		return nil, err
+	}
+	leader, err := s.cfg.Leader()
+	if err != nil {
+		return nil, err
+	}
+	// On a low disk, consumers must still finish their records, or each would be delivered again and again.
+	// Transactions must still end, or their readers would wait, and no floor could free space.
+	if err := checkLeader(leader, true); err != nil {
+		return nil, err
+	}
+	s.cfg.Reserve.Note(int64(p.Size()))
+	return leader.QueueProgress(p)
+}
+
+// leaderForRecords returns the leader that takes a batch, or the reason why this node cannot.
+func (s *Submitter) leaderForRecords() (Leader, error) {
 	leader, err := s.cfg.Leader()
 	if err != nil {
 		return nil, err
 	}
 	// The passes go by the topics' settings and keys, and the rest of the log may change both. By an old count of partitions,
 	// for example, a key would go to the wrong one. The server waits for a new leader, and a proxy retries.
-	if !b.HasOnlyMarks() && !s.cfg.HasAppliedLog() {
-		return nil, batcher.ErrDraining
+	if !s.cfg.HasAppliedLog() {
+		return nil, apierr.Draining{}
 	}
+	return leader, checkLeader(leader, false)
+}
+
+// checkLeader returns why a leader must not add to its log now, or nil.
+func checkLeader(leader Leader, isForConsumers bool) error {
 	if err := leader.CheckEmptyLog(); err != nil {
-		return nil, err
+		return err
 	}
-	// On a low disk, consumers must still finish their records, or each would be delivered again and again.
-	// Transactions must still end, or their readers would wait, and no floor could free space.
-	if err := leader.CheckSpace(b.HasOnlyMarks()); err != nil {
-		return nil, err
+	if err := leader.CheckSpace(isForConsumers); err != nil {
+		return err
 	}
 	if leader.IsInDoubt() {
-		return nil, batcher.ErrDraining
+		return apierr.Draining{}
 	}
-	return leader, nil
+	return nil
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/replica/store/pack"
 	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 // The first failure decides what a client does next, so the order of the checks is behaviour. The batch and the node
@@ -35,11 +36,11 @@ func TestTheChecksRefuseInTheirOrder(t *testing.T) {
 		require.ErrorIs(t, n.refusal(b), *fault)
 		*fault = nil
 	}
-	require.ErrorIs(t, n.refusal(b), batcher.ErrDraining)
+	require.ErrorIs(t, n.refusal(b), apierr.Draining{})
 	n.isInDoubt = false
 	require.ErrorIs(t, n.refusal(b), n.tokenErr)
 	n.tokenErr = nil
-	require.ErrorIs(t, n.refusal(b), errGrowth)
+	require.Equal(t, apierr.BatchGrowth{Topic: "audit", PerRecord: uint64(record.WriterBytes("ann"))}, n.refusal(b))
 	b.Parts[0].Topic = "plain"
 	n.admitted(b)
 }
@@ -55,10 +56,34 @@ func TestAnOrdinaryBatchPassesUnchangedAndWithoutAllocations(t *testing.T) {
 	require.EqualValues(t, byQueue, allocations)
 }
 
+func TestProgressPassesOnlyTheChecksOfTheNode(t *testing.T) {
+	n := newNode(t)
+	n.leaderErr = errors.New("not the leader")
+	n.emptyLogErr = errors.New("empty log")
+	n.isInDoubt = true
+	n.tokenErr = errors.New("bad token")
+
+	_, err := n.SubmitProgress(batcher.Marks())
+	require.ErrorAs(t, err, new(*record.InvalidError))
+	for _, fault := range []*error{&n.leaderErr, &n.emptyLogErr} {
+		require.ErrorIs(t, n.commitCursor(), *fault)
+		*fault = nil
+	}
+	require.ErrorIs(t, n.commitCursor(), apierr.Draining{})
+	require.Zero(t, n.notedBytes)
+
+	n.isInDoubt = false
+	require.NoError(t, n.commitCursor())
+	p := batcher.Marks(*cursorToken())
+	require.Equal(t, p, n.queuedProgress)
+	require.EqualValues(t, p.Size(), n.notedBytes)
+	require.EqualValues(t, 1, testing.AllocsPerRun(100, func() { _, _ = n.SubmitProgress(p) }), "the PendingBatch")
+}
+
 func TestConsumersMayUseTheReserve(t *testing.T) {
 	n := newNode(t)
 	n.spaceErr = errors.New("low disk")
-	n.admitted(batcher.Batch{Marks: []record.Mark{*cursorToken()}})
+	require.NoError(t, n.commitCursor())
 
 	output := write("plain", "k", "v")
 	output.Done = cursorToken()
@@ -81,10 +106,10 @@ func TestANewLeaderTakesNoRecordsBeforeItHasAppliedItsLog(t *testing.T) {
 		"a deletion in a whole topic": deletion("wide", "k"), "a topic that may have grown": write("state", "k", "v"),
 		"a topic that it has yet to learn of": write("new", "k", "v"), "Kafka's batch": fromKafka(write("plain", "k", "v")),
 	} {
-		require.ErrorIs(t, n.refusal(batchOf(p)), batcher.ErrDraining, name)
+		require.ErrorIs(t, n.refusal(batchOf(p)), apierr.Draining{}, name)
 	}
 
-	n.admitted(batcher.Batch{Marks: []record.Mark{*cursorToken()}}) // the state machine alone judges it
+	require.NoError(t, n.commitCursor()) // the state machine alone judges it
 }
 
 func TestATokenThatNeedsTheBucketRefusesOnlyItsGroup(t *testing.T) {
@@ -159,7 +184,7 @@ func TestKafkasGroupsAreRefusedOneByOne(t *testing.T) {
 	got := n.admitted(batchOf(sized(1100), sized(600), sized(600), sized(300)))
 	require.ErrorContains(t, got.Refusal(0), "exceeds the limit of 1000", "it would never fit")
 	require.NoError(t, got.Refusal(1))
-	require.ErrorAs(t, got.Refusal(2), new(*batcher.OverloadedError), "it fits at a retry")
+	require.ErrorAs(t, got.Refusal(2), new(apierr.Overloaded), "it fits at a retry")
 	require.NoError(t, got.Refusal(3))
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/logd-io/logd/internal/replica/leader/batcher"
 	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 // crowdedRetryAfter is the retry hint for a group that fits into an entry, but not beside the other groups of its batch.
@@ -58,7 +59,7 @@ func (s *Submitter) prepareKafka(b *batcher.Batch) {
 		}
 		size, err := sizesFor(t.KafkaSettings, limit, growth).measure(group)
 		if err == nil && size > bytesLeft {
-			err = &batcher.OverloadedError{RetryAfter: crowdedRetryAfter, Why: "the batches that a proxy has sent together exceed one entry"}
+			err = apierr.Overloaded{RetryAfter: crowdedRetryAfter, Why: "the batches that a proxy has sent together exceed one entry"}
 		}
 		if err != nil {
 			b.Refuse(at, len(group), err)

@@ -9,6 +9,7 @@ import (
 	"github.com/logd-io/logd/internal/base/wait"
 	"github.com/logd-io/logd/internal/replica/leader/batcher"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 const (
@@ -56,7 +57,7 @@ func (s *Submitter) brakeKeys(b *batcher.Batch) error {
 		}
 	}
 	if withKeys > 0 && !s.keyBrake.admits(withKeys, rows, time.Now()) {
-		return &batcher.OverloadedError{RetryAfter: keysRetryAfter, Why: fmt.Sprintf(
+		return apierr.Overloaded{RetryAfter: keysRetryAfter, Why: fmt.Sprintf(
 			"%d records with keys await packing, and produces slow down from %d; if this lasts, see logd_packs_failing and the free disk space", rows, catalog.MaxUnpackedKeys)}
 	}
 	return nil

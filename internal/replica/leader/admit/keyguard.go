@@ -6,6 +6,7 @@ import (
 
 	"github.com/logd-io/logd/internal/replica/leader/batcher"
 	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 // Two kinds of atomic groups change a key on behalf of an old record: the deletion that finishes a unique job
@@ -24,7 +25,7 @@ const maxKeyRetries = 3
 // guardedGroup is an atomic group with a `done` token, in a batch that is being submitted.
 type guardedGroup struct {
 	s       *Submitter
-	client  batcher.Batch // has only the fields that describe the client
+	client  batcher.Client
 	parts   []record.Part
 	retries int // how many more times the leader may submit it again
 
@@ -48,8 +49,7 @@ func (s *Submitter) guardKeys(b *batcher.Batch, retries int) {
 		default:
 			continue
 		}
-		client := batcher.Batch{Creator: b.Creator, Principal: b.Principal, ReadsLocations: b.ReadsLocations}
-		g := &guardedGroup{s: s, client: client, parts: parts, retries: retries}
+		g := &guardedGroup{s: s, client: b.Client, parts: parts, retries: retries}
 		if err := guard(g); err != nil {
 			b.Refuse(at, len(parts), err) // the other groups may be from other clients
 		} else if g.watched != nil {
@@ -82,8 +82,7 @@ func (g *guardedGroup) substitute(run func() ([]batcher.PartResult, record.Posit
 // ownBatch returns a batch in which the leader appends parts for the group's client. It copies them, since the client's memory is
 // reused after Submit.
 func (g *guardedGroup) ownBatch(parts []record.Part) batcher.Batch {
-	b := g.client
-	b.Parts = slices.Clone(parts)
+	b := batcher.Batch{Client: g.client, Parts: slices.Clone(parts)}
 	for i := range b.Parts {
 		p := &b.Parts[i]
 		p.Records = slices.Clone(p.Records)
@@ -94,12 +93,22 @@ func (g *guardedGroup) ownBatch(parts []record.Part) batcher.Batch {
 	return b
 }
 
-// commitOwn submits a batch of one group, or of marks, in the place of a client's group, and waits for its commit. The
-// client can be given its error as the result of that group.
+// commitOwn submits a batch of one group in the place of a client's group, and waits for its commit. The client can be
+// given its error as the result of that group.
 func (s *Submitter) commitOwn(b batcher.Batch, topic string, retries int) (batcher.Result, error) {
 	b.Timestamp = s.cfg.Stamp()
-	var res batcher.Result
 	p, err := s.submit(b, retries)
+	return awaitOwn(p, err, topic)
+}
+
+// commitDone is commitOwn for a `done` token without its group.
+func (s *Submitter) commitDone(done record.Mark, topic string) (batcher.Result, error) {
+	p, err := s.SubmitProgress(batcher.Marks(done))
+	return awaitOwn(p, err, topic)
+}
+
+// awaitOwn waits for p, unless err says that it was not queued.
+func awaitOwn(p *batcher.PendingBatch, err error, topic string) (res batcher.Result, _ error) {
 	if err == nil {
 		res, err = p.Result()
 	}
@@ -107,7 +116,7 @@ func (s *Submitter) commitOwn(b batcher.Batch, topic string, retries int) (batch
 	switch {
 	case err == nil && len(res.Parts) > 0:
 		return res, res.Parts[0].Err
-	case err == nil, isInvalid, errors.Is(err, batcher.ErrOutcomeUnknown):
+	case err == nil, isInvalid, errors.Is(err, apierr.OutcomeUnknown{}):
 		return res, err
 	}
 	// Nothing was appended. If a part's result were an error like NOT_LEADER, the proxy would pass it on to the client.

@@ -2,7 +2,6 @@ package admit
 
 import (
 	"context"
-	"errors"
 	"testing"
 
 	"github.com/hashicorp/go-hclog"
@@ -18,8 +17,6 @@ import (
 	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/pkg/commitlog"
 )
-
-var errGrowth = errors.New("too large with the headers")
 
 // node is a Submitter with a real log, state machine and catalog. It plays the rest of the replica itself, and a test
 // sets its fields to say what that reports.
@@ -37,9 +34,10 @@ type node struct {
 	maxKafkaBytes int
 	onQueue       func()
 
-	queued     batcher.Batch // the last batch that reached the batcher
-	queueCalls int
-	notedBytes int64
+	queued         batcher.Batch // the last batch that reached the batcher
+	queuedProgress batcher.Progress
+	queueCalls     int
+	notedBytes     int64
 }
 
 // newNode returns a leader with the topics plain, audit (append-only), state (the newest record of each key) and history.
@@ -52,7 +50,6 @@ func newNode(t *testing.T) *node {
 		Leader:        func() (Leader, error) { return n, n.leaderErr },
 		HasAppliedLog: func() bool { return !n.isApplyingLog },
 		Stamp:         func() int64 { return 1 },
-		GrowthError:   func(string, int) error { return errGrowth },
 		Catalog:       n.catalog, Consumers: n, Reserve: n, Logger: hclog.NewNullLogger(),
 	})
 	n.apply(entry.SetFormat(entry.NewestFormat, entry.Limits{Max: 99, PerMinute: 99}))
@@ -110,6 +107,11 @@ func (n *node) refusal(b batcher.Batch) error {
 	return err
 }
 
+func (n *node) commitCursor() error {
+	_, err := n.SubmitProgress(batcher.Marks(*cursorToken()))
+	return err
+}
+
 func (n *node) CheckEmptyLog() error { return n.emptyLogErr }
 
 func (n *node) CheckSpace(isForConsumers bool) error {
@@ -130,6 +132,11 @@ func (n *node) Queue(b batcher.Batch) (*batcher.PendingBatch, error) {
 	return new(batcher.PendingBatch), nil
 }
 
+func (n *node) QueueProgress(p batcher.Progress) (*batcher.PendingBatch, error) {
+	n.queuedProgress = p
+	return new(batcher.PendingBatch), nil
+}
+
 func (n *node) ResolveOutput(*record.Mark) error { return n.tokenErr }
 
 func (n *node) Redrive(context.Context, record.Consumer, []record.Offset) (uint64, error) {
@@ -143,7 +150,7 @@ func (n *node) Note(bytes int64) { n.notedBytes += bytes }
 
 // batchOf returns a batch of the client ann, in which each part is an atomic group.
 func batchOf(parts ...record.Part) batcher.Batch {
-	b := batcher.Batch{Parts: parts, Principal: "ann", ReadsLocations: true, Timestamp: 1}
+	b := batcher.Batch{Parts: parts, Client: batcher.Client{Principal: "ann", ReadsLocations: true}, Timestamp: 1}
 	for i := range parts {
 		b.Count += parts[i].Count
 	}

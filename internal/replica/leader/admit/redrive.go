@@ -17,6 +17,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/replica/store/pack"
 	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/commitlog"
 )
 
@@ -256,18 +257,19 @@ func (g *guardedGroup) redriveInPlace(l *deadLetter, why string) error {
 			return nil, 0, g.s.leaveOut(&done, why)
 		}
 		// The cursor moves last, or a failure would leave the job dead behind it.
-		res, err := g.s.commitOwn(batcher.Batch{Marks: []record.Mark{done}}, l.topic.Name, 0)
+		res, err := g.s.commitDone(done, l.topic.Name)
 		return []batcher.PartResult{{Offset: l.offset}}, res.Position, err
 	})
 }
 
-// leaveOut returns the refusal of a dead letter. It also logs the refusal, since older clients do not tell their users.
+// leaveOut returns the refusal of a dead letter. After ALREADY_DONE, every client goes on with the next one.
+// It also logs the refusal, since a client need not tell its user.
 func (s *Submitter) leaveOut(done *record.Mark, why string) error {
 	if dropped, ok := s.leftOutLines.Allow(leftOutLines, struct{}{}); ok {
 		pairs := []any{"topic", done.Topic, "offset", done.Offset - 1, "cursor", done.Name, "why", why}
 		s.cfg.Logger.Warn("a redrive does not send a dead letter back", loglimit.WithDropped(pairs, dropped)...)
 	}
-	return s.cfg.LeftOutError(done.Consumer, why)
+	return apierr.AlreadyDone{Topic: done.Topic, Name: done.Name, Why: why}
 }
 
 // foundRecord is what a topic has at an offset. It is zero if retention or a trim has deleted the record.

@@ -123,12 +123,13 @@ func (g *guardedGroup) finishWithout(omitted map[int]batcher.PartResult) error {
 			kept = append(kept, p)
 		}
 	}
-	rest := batcher.Batch{Marks: []record.Mark{done}}
+	commit := func() (batcher.Result, error) { return g.s.commitDone(done, done.Topic) }
 	if len(kept) > 0 {
-		rest = g.ownBatch(kept)
+		rest := g.ownBatch(kept)
+		commit = func() (batcher.Result, error) { return g.s.commitOwn(rest, done.Topic, g.retries) }
 	}
 	return g.substitute(func() ([]batcher.PartResult, record.Position, error) {
-		res, err := g.s.commitOwn(rest, done.Topic, g.retries)
+		res, err := commit()
 		if err != nil {
 			return nil, res.Position, err
 		}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/logd-io/logd/internal/replica/leader/batcher"
 	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 // Each record of an append-only topic gets two headers: the principal that wrote it, and a random salt. The leader adds
@@ -73,7 +74,7 @@ func (s *Submitter) addWriters(b *batcher.Batch) error {
 	if growth := record.WriterBytes(b.Principal); b.RecordBytes()+records*growth > b.MaxBytes() {
 		// A part may have the records of many clients, and later batches would overtake it. If the whole batch is refused,
 		// a proxy resends its requests one by one, in order.
-		return s.cfg.GrowthError(b.Parts[selected[0]].Topic, growth)
+		return apierr.BatchGrowth{Topic: b.Parts[selected[0]].Topic, PerRecord: uint64(growth)}
 	}
 	// The digests of request ids must cover the records as the client sent them. A retry gets another salt, or none if the
 	// topic has changed, and would look like other records with the same id.

@@ -8,23 +8,18 @@ import (
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
-// Batch is the records that one producer sends together.
+// Batch is the records that one producer sends together. A change without records is a Progress.
 type Batch struct {
-	// Producer is the producer id; all zero means that the batch is not
-	// deduplicated, and that it may be merged with its neighbours.
-	Producer [16]byte
-	// PrincipalHash identifies the principal and certificate name that the producer id
-	// belongs to. The state machine refuses a batch that uses the id with another hash.
-	PrincipalHash uint64
-	Epoch         uint32
-	FirstSeq      uint64
-	Count         uint32
-	// SentAt is set if the batch begins an epoch and an earlier attempt may have appended it already. It is the lowest
-	// position at which that attempt can be in the log.
-	SentAt *record.Position
-	// Parts hold the records. Count is the sum of their counts. Each group of parts is appended or refused by itself.
-	// The caller must not change them after Submit.
+	Sequence
+	Client
+
+	// Parts hold the records. Each group of parts is appended or refused by itself. The caller must not change them
+	// after Submit.
 	Parts []record.Part
+	// Count is the sum of the parts' counts.
+	Count uint32
+	// Timestamp is the leader's clock in unix ns. It is used to look up offsets by time.
+	Timestamp int64
 	// IsBorrowed says that the caller reuses the memory of the records once Submit has returned (I40). Such a batch usually gets
 	// an entry of its own, so it should have at least BorrowBytes.
 	IsBorrowed bool
@@ -34,29 +29,43 @@ type Batch struct {
 	// Legacy selects the layout from before topics (entry.CheckLegacy), in which the batch is refused as a whole. It cannot
 	// be derived from the parts: a resent batch is only recognized in the layout of its first attempt.
 	Legacy bool
-	// ReadsLocations says that the writer learns PartResult.Locations. Otherwise it would take a part's offsets to be
-	// consecutive, so it cannot use the bare name of a topic with several partitions.
-	ReadsLocations bool
-	// Echoes are added by the leader, after Spread.
-	Echoes []entry.Echo
-	// Marks are cursor commits and queue acknowledgements. A batch with marks has nothing else, and may use the disk's
-	// reserve.
-	Marks []record.Mark
-	// Offsets are the commit of a Kafka group. They count as marks, and Result.Marks has a verdict for each.
-	Offsets *entry.GroupCommit
-	// Call is a call about a transaction. It counts as marks too.
-	Call *entry.TransactionCall
-	// Creator identifies the principal, for the limits on the topics that the parts create. 0 is an administrator, who
-	// is exempt from the per-principal size limit and from the limit on creations per minute.
-	Creator uint64
-	// Principal is the client against whose share the batch's request ids count, whichever proxy it uses. It is also
-	// the writer that append-only topics record. The leader's own batches have none.
-	Principal string
-	// Timestamp is the leader's clock in unix ns. It is used to look up offsets by time.
-	Timestamp int64
 	// Commit, if set, receives the details of the batch's commit. The replica owns it until the batch is
 	// done.
 	Commit *Commit
+
+	prepared
+}
+
+// Sequence is the place of a batch among those of its producer, by which a resent batch is recognized. With the zero
+// value, the batch is not deduplicated, and may be merged with its neighbours.
+type Sequence struct {
+	Producer [16]byte
+	// PrincipalHash identifies the principal and certificate name that the producer id
+	// belongs to. The state machine refuses a batch that uses the id with another hash.
+	PrincipalHash uint64
+	Epoch         uint32
+	FirstSeq      uint64
+	// SentAt is set if the batch begins an epoch and an earlier attempt may have appended it already. It is the lowest
+	// position at which that attempt can be in the log.
+	SentAt *record.Position
+}
+
+// Client describes the writer of a batch. It is zero if the leader writes on its own behalf.
+type Client struct {
+	// Principal is the client against whose share the batch's request ids count, whichever proxy it uses. It is also
+	// the writer that append-only topics record.
+	Principal string
+	// Creator identifies the principal, for the limits on the topics that the parts create. 0 is an administrator, who
+	// is exempt from the per-principal size limit and from the limit on creations per minute.
+	Creator uint64
+	// ReadsLocations says that the writer learns PartResult.Locations. Otherwise it would take a part's offsets to be
+	// consecutive, so it cannot use the bare name of a topic with several partitions.
+	ReadsLocations bool
+}
+
+// prepared is what the leader adds to a batch on its way to the log.
+type prepared struct {
+	Echoes []entry.Echo // the copied tombstones, which are added after Spread
 
 	refusals  []error    // by part; nil until Refuse
 	watches   []KeyWatch // in the order of their groups
@@ -95,14 +104,10 @@ func (b *Batch) Refusal(i int) error {
 func (b *Batch) stored() entry.Batch {
 	return entry.Batch{
 		Producer: b.Producer, PrincipalHash: b.PrincipalHash, Epoch: b.Epoch, FirstSeq: b.FirstSeq, Count: b.Count,
-		Timestamp: b.Timestamp, Parts: b.storedParts(), Creator: b.Creator, Legacy: b.Legacy, Marks: b.Marks, Offsets: b.Offsets,
-		Call:      b.Call,
+		Timestamp: b.Timestamp, Parts: b.storedParts(), Creator: b.Creator, Legacy: b.Legacy,
 		Principal: b.principal, Digests: b.digests, Echoes: b.Echoes,
 	}
 }
-
-// HasOnlyMarks reports whether the batch has marks, a commit or a call in place of records.
-func (b *Batch) HasOnlyMarks() bool { return b.Marks != nil || b.Offsets != nil || b.Call != nil }
 
 // IsKafka reports whether the batch's groups come from Kafka's clients. A batch has no other groups beside such ones.
 func (b *Batch) IsKafka() bool { return len(b.Parts) > 0 && b.Parts[0].Kafka != nil }
@@ -126,8 +131,8 @@ type Result struct {
 	Duplicate   bool                      // the batch, or any of its parts, is a duplicate
 	Position    record.Position           // the batch is readable on a node that has reached this position
 	Parts       []PartResult              // one for each part
-	Marks       []machine.Verdict         // the verdicts on the batch's marks, if it has any
-	Call        machine.TransactionResult // the result of the batch's call, if it has one
+	Marks       []machine.Verdict         // the verdicts on the marks or offsets of a Progress
+	Call        machine.TransactionResult // the result of a TransactionCall
 }
 
 // PartResult says where a part is in its topic, or why it is not.
@@ -138,9 +143,8 @@ type PartResult struct {
 	Resent    bool              // the sequence was known: an earlier attempt of this same batch appended the part
 	// AppendTime is the record.KafkaBatch.AppendTime of this attempt, on the first part of a group.
 	AppendTime int64
-	// Err is the same for a whole group: a *TopicError, *ReusedError, *PartialRetryError, *dispatch.RefusedError,
-	// *KeyConflictError, *LookupError, *record.InvalidError, ErrOutcomeUnknown, or the error given to Batch.Refuse.
-	// A Kafka client's group may also get a *GapError or a *FencedError.
+	// Err is the same for a whole group: a kind of package apierr, a *TopicError, *dispatch.RefusedError, *LookupError or
+	// *record.InvalidError, or the error given to Batch.Refuse. After apierr.OutcomeUnknown the group may have been appended.
 	Err error
 }
 
@@ -150,16 +154,6 @@ func (p PartResult) IsKnownByID() bool { return p.Duplicate && !p.Resent }
 // Check refuses a batch that nodes could not apply. It counts the records although the
 // server has done so: a wrong count would shift every later offset, on all nodes and permanently.
 func (b *Batch) Check() error {
-	if b.Call != nil {
-		return b.Call.Check()
-	}
-	if b.Offsets != nil {
-		return b.Offsets.Check()
-	}
-	if b.Marks != nil {
-		// A malformed mark in a committed entry would stop every node.
-		return entry.CheckMarks(b.Marks...)
-	}
 	// The size of Kafka's batches depends on their topics and the disk, so the replica checks it for each group.
 	if size := b.RecordBytes(); size > b.MaxBytes() && !b.IsKafka() {
 		return entry.CheckBatchBytes(size)

@@ -18,6 +18,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/commitlog"
 )
 
@@ -155,14 +156,10 @@ func (b *Batcher) Submit(batch Batch) (*PendingBatch, error) {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	switch {
-	case b.closed:
-		// Nothing takes batches from the queue any more, so this one would never end (I13).
-		return nil, b.cfg.NotLeader()
-	case !b.hasSpaceFor(p):
-		b.cfg.Metrics.overloaded.Inc()
-		return nil, &OverloadedError{RetryAfter: retryAfter}
-	case batch.SentAt != nil:
+	if err := b.checkQueue(p); err != nil {
+		return nil, err
+	}
+	if batch.SentAt != nil {
 		// The check and the enqueue share the lock, or other producers could get ahead and evict this one (I4).
 		if err := b.checkResent(p, m); err != nil {
 			return nil, err
@@ -170,6 +167,19 @@ func (b *Batcher) Submit(batch Batch) (*PendingBatch, error) {
 	}
 	b.enqueue(p)
 	return p, nil
+}
+
+// checkQueue returns why the queue cannot take p, or nil. mu is held.
+func (b *Batcher) checkQueue(p *PendingBatch) error {
+	switch {
+	case b.closed:
+		// Nothing takes batches from the queue any more, so this one would never end (I13).
+		return b.cfg.NotLeader()
+	case !b.hasSpaceFor(p):
+		b.cfg.Metrics.overloaded.Inc()
+		return apierr.Overloaded{RetryAfter: retryAfter}
+	}
+	return nil
 }
 
 // hasSpaceFor reports whether Config.MaxBytes admits p. mu is held.
@@ -343,10 +353,10 @@ func (b *Batcher) collect() {
 		case future.IsNotSent(err), errors.Is(err, raft.ErrRaftShutdown) && !pr.taken:
 			err = b.cfg.NotLeader()
 		case errors.Is(err, raft.ErrLeadershipTransferInProgress):
-			err = ErrDraining
+			err = apierr.Draining{}
 		default:
 			// The next leader may still commit the entry. After "not appended", the producer would append its records twice.
-			err = ErrOutcomeUnknown
+			err = apierr.OutcomeUnknown{}
 			b.cfg.Metrics.unknown.Add(float64(len(pr.waiting)))
 		}
 		pr.fail(err)
@@ -414,7 +424,7 @@ func (b *Batcher) Load() int64 {
 }
 
 // dropStale removes the batches that were checked in an earlier term from pr, since other leaders may have appended
-// since. They end with ErrOutcomeUnknown. After a refusal, the producer would conclude that its later batches were refused
+// since. They end with apierr.OutcomeUnknown. After a refusal, the producer would conclude that its later batches were refused
 // too, although they stay queued. mu is held.
 func (b *Batcher) dropStale(pr *proposal) {
 	if pr.term == 0 || pr.term == b.cfg.Term() {
@@ -424,7 +434,7 @@ func (b *Batcher) dropStale(pr *proposal) {
 		if p.term != 0 {
 			b.releaseLocked(p)
 			b.cfg.Metrics.unknown.Inc()
-			p.err = ErrOutcomeUnknown
+			p.err = apierr.OutcomeUnknown{}
 		}
 		return p.term != 0
 	})

@@ -14,6 +14,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 // slowCommit stands in for Raft: each entry is committed a fixed time after it was
@@ -107,7 +108,7 @@ func TestNewTermFailsBatchesCheckedInAnEarlierTerm(t *testing.T) {
 		b.cfg.Term, b.cfg.State = term.Load, &term
 		want := make(map[*PendingBatch]error)
 		submit := func(sentAt *record.Position, outcome error) {
-			p, err := b.Submit(withRecords(Batch{SentAt: sentAt, Producer: [16]byte{1}, Count: 1}, records("x")))
+			p, err := b.Submit(withRecords(Batch{Sequence: Sequence{SentAt: sentAt, Producer: [16]byte{1}}, Count: 1}, records("x")))
 			require.NoError(t, err)
 			want[p] = outcome
 			synctest.Wait()
@@ -116,8 +117,8 @@ func TestNewTermFailsBatchesCheckedInAnEarlierTerm(t *testing.T) {
 		term.Store(1)
 		submit(resent, nil) // in flight; the others wait
 		submit(nil, nil)
-		submit(resent, ErrOutcomeUnknown)
-		submit(resent, ErrOutcomeUnknown)
+		submit(resent, apierr.OutcomeUnknown{})
+		submit(resent, apierr.OutcomeUnknown{})
 		term.Store(3)
 		submit(resent, nil)
 		for p, outcome := range want {
@@ -146,7 +147,7 @@ func TestADoneWithARequestIDDoesNotOutliveItsTerm(t *testing.T) {
 		require.NoError(t, err)
 		term.Store(3)
 		_, err = queued.Result()
-		require.ErrorIs(t, err, ErrOutcomeUnknown)
+		require.ErrorIs(t, err, apierr.OutcomeUnknown{})
 		require.Equal(t, []int{1}, s.entries)
 	})
 }

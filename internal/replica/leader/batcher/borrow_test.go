@@ -9,6 +9,7 @@ import (
 
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 // I40
@@ -17,7 +18,7 @@ func TestBorrowedRecordsMayBeOverwrittenAfterSubmit(t *testing.T) {
 	for name, change := range map[string]func(*Batch){
 		"plain":      func(*Batch) {},
 		"request id": func(b *Batch) { b.Parts[0].Key = record.Key{1} },
-		"refused":    func(b *Batch) { b.Refuse(0, 1, ErrDraining) },
+		"refused":    func(b *Batch) { b.Refuse(0, 1, apierr.Draining{}) },
 		"spread":     func(b *Batch) { b.spreadPart(1, 1, 7) },
 		"done":       func(b *Batch) { b.Parts[0].Done = done },
 		"echo": func(b *Batch) {
@@ -26,7 +27,7 @@ func TestBorrowedRecordsMayBeOverwrittenAfterSubmit(t *testing.T) {
 		},
 	} {
 		newBatch := func() Batch {
-			b := Batch{Producer: [16]byte{1}, Count: 20, ReadsLocations: true, Parts: []record.Part{{Topic: "a", Count: 10}, {Topic: "b", Count: 10}}}
+			b := Batch{Sequence: Sequence{Producer: [16]byte{1}}, Count: 20, Client: Client{ReadsLocations: true}, Parts: []record.Part{{Topic: "a", Count: 10}, {Topic: "b", Count: 10}}}
 			for i := range 20 {
 				b.Parts[i%2].Records = append(b.Parts[i%2].Records, records(field(5, fmt.Sprint(i)))...)
 			}

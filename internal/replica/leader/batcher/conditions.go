@@ -1,7 +1,6 @@
 package batcher
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -11,6 +10,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 // The state machine has no index of keys, so the leader writes a lookup into each condition (K1). Submit does the part that may
@@ -80,24 +80,6 @@ func (l *lookup) checkErased(topics *catalog.Catalog, c *record.KeyCondition) er
 	return err
 }
 
-// KeyConflictError refuses a group whose condition on a key does not hold.
-type KeyConflictError struct {
-	Topic    string
-	TopicID  uint64
-	Key      []byte
-	Exists   bool
-	Offset   record.Offset // of the key's newest record, if it exists
-	IsErased bool          // the newest record is known to be a placeholder
-
-	// HasPartition says that the condition has covered several partitions. Partition then has the record, and TopicID is its id.
-	HasPartition bool
-	Partition    uint32
-}
-
-func (e *KeyConflictError) Error() string {
-	return fmt.Sprintf("topic %q: %s", e.Topic, machine.KeyConflict)
-}
-
 // LookupError refuses a group because the leader could not check its condition. Nothing was appended. A retry may succeed,
 // unless the cause is a *catalog.DoubtfulKeyError.
 type LookupError struct {
@@ -116,7 +98,7 @@ func (p *PendingBatch) conditionError(o machine.PartOutcome) error {
 	if o.Verdict == machine.LookupOutdated {
 		return &LookupError{part.Topic, l.err}
 	}
-	e := &KeyConflictError{Topic: part.Topic, TopicID: l.TopicID, Key: bytes.Clone(part.FirstKey()), Exists: o.Offset > 0, Offset: max(o.Offset, 1) - 1}
+	e := apierr.KeyConflict{Topic: part.Topic, TopicID: l.TopicID, Key: string(part.FirstKey()), Exists: o.Offset > 0, Offset: uint64(max(o.Offset, 1) - 1)}
 	if o.Holder != nil {
 		e.TopicID = o.Holder.ID
 		e.HasPartition = true

@@ -8,6 +8,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/replica/store/pack"
 	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 // The state machine decides whether a batch is a duplicate, by its sequence and its request ids (I4 in replica's
@@ -81,13 +82,13 @@ func (b *Batcher) checkResent(p *PendingBatch, m *machine.Machine) error {
 		return err
 	}
 	if !m.CanRecognize(p.batch.Producer, *p.batch.SentAt, b.inFlight.producers) {
-		return &UnknownProducerError{}
+		return apierr.UnknownProducer{}
 	}
 	return nil
 }
 
 // bindToTerm notes that p is checked against m. The check holds for one term, since other leaders may append later. It
-// returns ErrDraining while a new leader has yet to apply the entries of earlier terms.
+// returns apierr.Draining while a new leader has yet to apply the entries of earlier terms.
 func (b *Batcher) bindToTerm(p *PendingBatch, m *machine.Machine) error {
 	// The first check fixes the term. If a later one replaced it, dropStale would miss that the first is outdated.
 	if p.term == 0 {
@@ -95,7 +96,7 @@ func (b *Batcher) bindToTerm(p *PendingBatch, m *machine.Machine) error {
 	}
 	if m.Term() != p.term {
 		// An entry that is not applied yet may have the producer or the request id, and is not in flight here either.
-		return ErrDraining
+		return apierr.Draining{}
 	}
 	return nil
 }
@@ -112,7 +113,7 @@ func (b *Batcher) checkRequests(p *PendingBatch) error {
 		// is applied in between.
 		more := b.appendRequests(p.requests, group)
 		err := b.checkDone(p, at, group, more[len(p.requests):])
-		switch _, isReused := errors.AsType[*ReusedError](err); {
+		switch _, isReused := errors.AsType[apierr.RequestIDReused](err); {
 		case err == nil:
 			p.requests = more
 		case (isReused || pack.InBucket(err) != nil) && batch.Producer != [16]byte{}:
@@ -167,7 +168,7 @@ func recordsFor(topic string, group []record.Part) (records [][]byte) {
 	return records
 }
 
-// checkDone returns a *ReusedError if a group finishes an input record, and its request id belongs to other records in
+// checkDone returns an apierr.RequestIDReused if a group finishes an input record, and its request id belongs to other records in
 // the log or in flight. Without digests, the machine would finish the input without appending its output (I32).
 func (b *Batcher) checkDone(p *PendingBatch, at int, group []record.Part, requests []request) error {
 	if group[0].Done == nil {
@@ -184,7 +185,7 @@ func (b *Batcher) checkDone(p *PendingBatch, at int, group []record.Part, reques
 		}
 	}
 	if err == nil && slices.ContainsFunc(requests, func(q request) bool { return q.conflicting }) {
-		return &ReusedError{InFlight: true}
+		return apierr.RequestIDReused{UnderWay: true}
 	}
 	return err
 }
@@ -235,9 +236,9 @@ func (b *Batcher) checkDuplicate(p *PendingBatch, at int, group []record.Part) e
 	first := p.res.Parts[at]
 	if e, ok := errors.AsType[*TopicError](first.Err); ok && e.Verdict == machine.KeyReused &&
 		b.compare(&p.batch.Parts[e.Part], p.outcomes[e.Part], p.res.Position) == nil {
-		// The known part has equal records, so this may be a retry. After a refusal the client would append that part
-		// twice.
-		return &PartialRetryError{Topic: e.Topic, Offset: e.Next}
+		// The known part has equal records, so this may be a retry: one of its topics was deleted, or a request id was
+		// forgotten. After a refusal the client would append that part twice.
+		return apierr.OutcomeUnknown{Topic: e.Topic, Offset: uint64(e.Next)}
 	}
 	isKnownByID := first.IsKnownByID() && hasRequestID(group[0])
 	if first.Err != nil || !isKnownByID {
@@ -251,18 +252,18 @@ func (b *Batcher) checkDuplicate(p *PendingBatch, at int, group []record.Part) e
 	return nil
 }
 
-// compare returns a *ReusedError if the part differs from the records that the machine has found by its request id.
+// compare returns an apierr.RequestIDReused if the part differs from the records that the machine has found by its request id.
 func (b *Batcher) compare(part *record.Part, found machine.PartOutcome, end record.Position) error {
 	switch {
 	case found.Verdict == machine.OtherRecords:
-		return &ReusedError{Offset: found.Offset}
+		return apierr.RequestIDReused{Offset: uint64(found.Offset)}
 	case found.Verified:
 		return nil
 	}
 	return b.compareStored(part, found.Offset, end)
 }
 
-// compareStored returns a *ReusedError if the records at an offset of the part's topic differ from the part's. It
+// compareStored returns an apierr.RequestIDReused if the records at an offset of the part's topic differ from the part's. It
 // ignores records at or above end, which belong to a new topic of the same name. Deleted, erased or corrupt records
 // count as equal.
 func (b *Batcher) compareStored(part *record.Part, offset record.Offset, end record.Position) error {
@@ -285,7 +286,7 @@ func (b *Batcher) compareStored(part *record.Part, offset record.Offset, end rec
 	}
 	records := record.Slice(stored[0].Records, uint64(offset-stored[0].First), uint64(stored[0].Count))
 	if !hasSameRecords(records, part.Records) && !hasPlaceholder(records) {
-		return &ReusedError{Offset: offset}
+		return apierr.RequestIDReused{Offset: uint64(offset)}
 	}
 	return nil
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/testutil/memfs"
 	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/commitlog"
 )
 
@@ -151,10 +152,10 @@ func TestARequestIDIsForOneRecord(t *testing.T) {
 	r := newRig(t)
 	r.submit(withRecords(Batch{Count: 1}, records("")))
 	r.submitWithoutDigests(legacyWithID("one"))
-	require.Equal(t, &ReusedError{Offset: 1}, r.failure(legacyWithID("two")), "the first use was in flight")
+	require.Equal(t, apierr.RequestIDReused{Offset: 1}, r.failure(legacyWithID("two")), "the first use was in flight")
 	require.True(t, r.produce(legacyWithID("one")).Duplicate)
 	require.Empty(t, r.inFlight.requests, "also if no caller asks for the result")
-	require.Equal(t, &ReusedError{Offset: 1}, r.failure(legacyWithID("two")))
+	require.Equal(t, apierr.RequestIDReused{Offset: 1}, r.failure(legacyWithID("two")))
 	r.cfg.Log.SetLowest(2)
 	require.EqualValues(t, 1, r.produce(legacyWithID("two")).FirstOffset, "a deleted record counts as equal")
 	require.EqualValues(t, 2, r.m.Next)
@@ -177,11 +178,11 @@ func TestAReusedRequestIDIsFoundAfterTheCommit(t *testing.T) {
 	r.apply(first.encode())
 	r.commit()
 	_, err := p.Wait(t.Context())
-	require.Equal(t, &ReusedError{}, err)
+	require.Equal(t, apierr.RequestIDReused{}, err)
 
-	require.Equal(t, &ReusedError{}, r.produce(groupWithID("two", "default")).Parts[0].Err)
+	require.Equal(t, apierr.RequestIDReused{}, r.produce(groupWithID("two", "default")).Parts[0].Err)
 	require.Equal(t, []PartResult{{Duplicate: true}}, r.produce(groupWithID("one", "default")).Parts)
-	require.Equal(t, &PartialRetryError{Topic: "default"}, r.produce(groupWithID("one", "a", "default")).Parts[1].Err)
+	require.Equal(t, apierr.OutcomeUnknown{Topic: "default"}, r.produce(groupWithID("one", "a", "default")).Parts[1].Err)
 	require.Equal(t, &TopicError{Topic: "default", Verdict: machine.KeyReused, Part: 1}, r.produce(groupWithID("two", "a", "default")).Parts[0].Err)
 }
 
@@ -191,19 +192,19 @@ func TestAReusedRequestIDFinishesNoInput(t *testing.T) {
 	conflict, output := groupWithID("A", "out"), withDone(groupWithID("B", "out"))
 	conflict.Parts[0].Conditional, conflict.Parts[0].Expected = true, 7
 	r.submit(conflict)
-	require.Equal(t, &ReusedError{InFlight: true}, r.refusal(output))
+	require.Equal(t, apierr.RequestIDReused{UnderWay: true}, r.refusal(output))
 	r.commit()
 	require.NoError(t, r.refusal(output), "the other records were refused")
 	r.commit()
 
 	r.submit(groupWithID("A", "out"))
 	r.submit(groupWithID("B", "out"))
-	require.Equal(t, &ReusedError{InFlight: true}, r.refusal(output), "equal records in flight do not hide earlier ones")
+	require.Equal(t, apierr.RequestIDReused{UnderWay: true}, r.refusal(output), "equal records in flight do not hide earlier ones")
 	r.commit()
-	require.Equal(t, &ReusedError{}, r.refusal(output))
+	require.Equal(t, apierr.RequestIDReused{}, r.refusal(output))
 
 	output.Producer = [16]byte{1}
-	require.Equal(t, &ReusedError{}, r.produce(output).Parts[0].Err)
+	require.Equal(t, apierr.RequestIDReused{}, r.produce(output).Parts[0].Err)
 	require.Equal(t, 1, r.m.Producers(), "the sequence advances")
 	require.False(t, output.Parts[0].Refused, "the caller's parts stay unchanged")
 }
@@ -218,6 +219,6 @@ func TestARequestIDThatIsReusedAfterItsCheckFinishesNoInput(t *testing.T) {
 	p := r.submit(withDone(groupWithID("B", "out")))
 	require.Empty(t, r.takeRound())
 	_, err := p.Result()
-	require.ErrorIs(t, err, ErrOutcomeUnknown)
+	require.ErrorIs(t, err, apierr.OutcomeUnknown{})
 	require.Empty(t, r.inFlight.requests)
 }

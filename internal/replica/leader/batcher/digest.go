@@ -14,9 +14,9 @@ import (
 
 // The replicated state keeps the hashes of this file, and leaders of later versions compare theirs. They must not change.
 
-// HashPrincipal returns the number that stands for b.Principal in the replicated state. It is the same through every proxy.
-func (b *Batch) HashPrincipal() uint64 {
-	name := sha256.Sum256([]byte(b.Principal))
+// HashPrincipal returns the number that stands for c.Principal in the replicated state. It is the same through every proxy.
+func (c Client) HashPrincipal() uint64 {
+	name := sha256.Sum256([]byte(c.Principal))
 	return binary.LittleEndian.Uint64(name[:])
 }
 

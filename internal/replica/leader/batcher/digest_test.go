@@ -10,6 +10,7 @@ import (
 
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 var newestFormat = entry.SetFormat(entry.NewestFormat, entry.Limits{Max: 9, RequestIDs: 6, RequestIDAge: time.Hour})
@@ -30,18 +31,18 @@ func TestDigestsSpareReadingRecordsBack(t *testing.T) {
 	// A new leader queues the reuse, also as a resent batch, before it applies the first use.
 	pending := []*PendingBatch{r.submit(reuse), r.submit(reuse)}
 	r.apply(proposalOf(first).encode())
-	r.produce(withRecords(Batch{Producer: reuse.Producer, FirstSeq: 1, Count: 1}, records("")))
+	r.produce(withRecords(Batch{Sequence: Sequence{Producer: reuse.Producer, FirstSeq: 1}, Count: 1}, records("")))
 	for _, p := range pending {
 		_, err := p.Result()
-		require.Equal(t, &ReusedError{}, err)
+		require.Equal(t, apierr.RequestIDReused{}, err)
 	}
 
 	require.True(t, r.produce(first).Duplicate)
-	require.Equal(t, &ReusedError{}, r.failure(reuse))
-	require.Equal(t, &ReusedError{}, r.refusal(withDone(groupWithID("two", "default"))))
+	require.Equal(t, apierr.RequestIDReused{}, r.failure(reuse))
+	require.Equal(t, apierr.RequestIDReused{}, r.refusal(withDone(groupWithID("two", "default"))))
 	require.Equal(t, []PartResult{{Duplicate: true}}, r.produce(groupWithID("one", "default")).Parts)
-	require.Equal(t, &PartialRetryError{Topic: "default"}, r.produce(groupWithID("one", "a", "default")).Parts[0].Err)
-	require.Equal(t, &ReusedError{}, r.produce(groupWithID("two", "a", "default")).Parts[0].Err)
+	require.Equal(t, apierr.OutcomeUnknown{Topic: "default"}, r.produce(groupWithID("one", "a", "default")).Parts[0].Err)
+	require.Equal(t, apierr.RequestIDReused{}, r.produce(groupWithID("two", "a", "default")).Parts[0].Err)
 	require.EqualValues(t, 2, r.m.Next)
 }
 
@@ -62,9 +63,9 @@ func TestRetriesCrossTheSwitch(t *testing.T) {
 	for _, b := range []Batch{applied, legacyWithID("one"), groupWithID("one", "a")} {
 		require.Equal(t, []PartResult{{Duplicate: true}}, r.produce(b).Parts)
 	}
-	require.Equal(t, &ReusedError{}, r.failure(legacyWithID("two")))
-	require.Equal(t, &ReusedError{}, r.refusal(withDone(groupWithID("two", "a"))))
-	require.Equal(t, &ReusedError{}, r.produce(groupWithID("two", "a")).Parts[0].Err)
+	require.Equal(t, apierr.RequestIDReused{}, r.failure(legacyWithID("two")))
+	require.Equal(t, apierr.RequestIDReused{}, r.refusal(withDone(groupWithID("two", "a"))))
+	require.Equal(t, apierr.RequestIDReused{}, r.produce(groupWithID("two", "a")).Parts[0].Err)
 }
 
 func BenchmarkDigest(b *testing.B) {

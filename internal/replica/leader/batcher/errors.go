@@ -2,84 +2,14 @@ package batcher
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
-	"time"
 
 	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
-var (
-	// ErrDraining refuses a batch while the node transfers its leadership or shuts down. The batch was certainly not
-	// appended.
-	ErrDraining = errors.New("draining")
-
-	// ErrOutcomeUnknown ends a batch whose outcome this node cannot learn any more:
-	// leadership was lost or Raft stopped. It may or may not be appended, so only a batch with a producer
-	// id and sequence, or a request id, may be sent again.
-	ErrOutcomeUnknown = errors.New("outcome unknown")
-)
-
-// OverloadedError refuses a batch because the bytes waiting or in flight would
-// exceed the limit. Nothing was appended.
-type OverloadedError struct {
-	RetryAfter time.Duration
-	Why        string // set for another limit
-}
-
-func (e *OverloadedError) Error() string {
-	return fmt.Sprintf("%s; retry in %v", cmp.Or(e.Why, "too many bytes in flight"), e.RetryAfter)
-}
-
-// GapError refuses a batch whose first sequence is not the one that the state machine expects from its producer, and
-// that is not a duplicate of a remembered batch either.
-type GapError struct{ Want, Got uint64 }
-
-func (e *GapError) Error() string {
-	return fmt.Sprintf("sequence gap: want %d, got %d", e.Want, e.Got)
-}
-
-// FencedError refuses a batch of an older epoch than the producer's current one.
-type FencedError struct{ Epoch uint32 }
-
-func (e *FencedError) Error() string {
-	return fmt.Sprintf("fenced by epoch %d", e.Epoch)
-}
-
-// UnknownProducerError refuses a batch that continues a producer the state
-// machine does not know (any more), or that belongs to another principal.
-type UnknownProducerError struct{}
-
-func (*UnknownProducerError) Error() string { return "unknown producer" }
-
-// ReusedError refuses records whose request id belongs to other records. Nothing was appended.
-type ReusedError struct {
-	Offset   record.Offset // of the other records, unless they are in flight
-	InFlight bool
-}
-
-func (e *ReusedError) Error() string {
-	if e.InFlight {
-		return "the request id belongs to other records, which are in flight"
-	}
-	return fmt.Sprintf("the request id belongs to other records, at offset %d", e.Offset)
-}
-
-// PartialRetryError reports that only some parts of a group are known by its request id. The group may be a genuine
-// retry, if one of its topics was deleted or a request id was forgotten. Its outcome counts as unknown, because after a refusal
-// the client would send the records again under another id.
-type PartialRetryError struct {
-	Topic  string // of a part that is in the log
-	Offset record.Offset
-}
-
-func (e *PartialRetryError) Error() string {
-	return fmt.Sprintf("%v: a part of the request is at offset %d of topic %q", ErrOutcomeUnknown, e.Offset, e.Topic)
-}
-
-// Unwrap returns ErrOutcomeUnknown.
-func (*PartialRetryError) Unwrap() error { return ErrOutcomeUnknown }
+// The batcher returns the kinds of package apierr. Only a TopicError and a LookupError are translated by the server, which
+// adds what the caller may know of the cluster.
 
 // TopicError refuses a group of parts, or a change of a topic. Nothing was appended or changed.
 type TopicError struct {

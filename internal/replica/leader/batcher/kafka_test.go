@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 func kafkaBatchOf(size int) Batch {
@@ -36,7 +37,7 @@ func TestLargeBatchesLeaveSpaceForOtherWriters(t *testing.T) {
 			return err
 		}
 		require.NoError(t, submit(2<<20))
-		require.ErrorAs(t, submit(2<<20), new(*OverloadedError))
+		require.ErrorAs(t, submit(2<<20), new(apierr.Overloaded))
 		require.NoError(t, submit(1<<20))
 		require.NoError(t, b.WaitDrained(t.Context()))
 

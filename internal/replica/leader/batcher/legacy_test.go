@@ -2,6 +2,7 @@ package batcher
 
 import (
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"testing"
@@ -11,6 +12,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 // New nodes replay old logs, so the same batches must give the same entries, verdicts, index and state. The digests come
@@ -49,9 +51,9 @@ func TestBatchesGiveWhatEarlierVersionsGave(t *testing.T) {
 				seen[o.Verdict]++
 			}
 			for _, p := range pr.waiting {
-				fmt.Fprintln(results, p.err, p.res.Count, p.res.Duplicate, p.res.Position)
+				fmt.Fprintln(results, recordedText(p.err), p.res.Count, p.res.Duplicate, p.res.Position)
 				for _, part := range p.res.Parts {
-					fmt.Fprintln(results, part.Offset, part.Duplicate, part.Err)
+					fmt.Fprintln(results, part.Offset, part.Duplicate, recordedText(part.Err))
 				}
 			}
 			for _, a := range applied.Accepted {
@@ -65,6 +67,23 @@ func TestBatchesGiveWhatEarlierVersionsGave(t *testing.T) {
 	for _, v := range []machine.Verdict{machine.Accepted, machine.Duplicate, machine.Gap, machine.Fenced, machine.UnknownProducer, machine.Sealed} {
 		require.Greater(t, seen[v], 20, "the verdict %q occurred too rarely", v)
 	}
+}
+
+// recordedText returns an error in the words that the digests have.
+func recordedText(err error) string {
+	if fenced, ok := errors.AsType[apierr.Fenced](err); ok {
+		return fmt.Sprint("fenced by epoch ", fenced.Epoch)
+	}
+	if unknown, ok := errors.AsType[apierr.OutcomeUnknown](err); ok && unknown.Topic != "" {
+		return fmt.Sprintf("outcome unknown: a part of the request is at offset %d of topic %q", unknown.Offset, unknown.Topic)
+	}
+	switch {
+	case errors.Is(err, apierr.OutcomeUnknown{}):
+		return "outcome unknown"
+	case errors.Is(err, apierr.UnknownProducer{}):
+		return "unknown producer"
+	}
+	return fmt.Sprint(err)
 }
 
 // randomBatch returns a new, resent or misplaced batch. sent has the earlier batches of each producer.

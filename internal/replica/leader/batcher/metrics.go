@@ -68,7 +68,7 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 func (m *Metrics) count(pr *proposal) {
 	now := time.Now()
 	for _, p := range pr.waiting {
-		if p.batch.HasOnlyMarks() {
+		if p.isProgress() {
 			continue
 		}
 		m.batchSize.Observe(float64(p.batch.Count))

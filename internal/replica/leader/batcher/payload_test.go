@@ -56,15 +56,15 @@ func decodeAll(t testing.TB, payload []byte) []entry.Batch {
 }
 
 func TestPayloadRoundTrip(t *testing.T) {
-	one := withRecords(Batch{Producer: [16]byte{1}, PrincipalHash: 7, Epoch: 3, FirstSeq: 9, Count: 2, Timestamp: 11}, records("a", "bc"))
+	one := withRecords(Batch{Sequence: Sequence{Producer: [16]byte{1}, PrincipalHash: 7, Epoch: 3, FirstSeq: 9}, Count: 2, Timestamp: 11}, records("a", "bc"))
 	keyed := withRequestID(withRecords(Batch{Count: 1, Timestamp: 12}, records("k")), [16]byte{5})
-	both := withRequestID(withRecords(Batch{Producer: [16]byte{2}, Count: 1, Timestamp: -1}, records("")), [16]byte{6})
+	both := withRequestID(withRecords(Batch{Sequence: Sequence{Producer: [16]byte{2}}, Count: 1, Timestamp: -1}, records("")), [16]byte{6})
 	payload := proposalOf(one, keyed, both).encode()
 	hs := decodeAll(t, payload)
 	require.Len(t, hs, 3)
 	for i, want := range []Batch{one, keyed, both} {
 		h := hs[i]
-		require.Equal(t, want, Batch{Producer: h.Producer, PrincipalHash: h.PrincipalHash, Epoch: h.Epoch, FirstSeq: h.FirstSeq,
+		require.Equal(t, want, Batch{Sequence: Sequence{Producer: h.Producer, PrincipalHash: h.PrincipalHash, Epoch: h.Epoch, FirstSeq: h.FirstSeq},
 			Count: h.Count, Parts: h.Parts, Legacy: h.Legacy, Timestamp: h.Timestamp})
 	}
 }
@@ -73,7 +73,7 @@ func TestAnonymousNeighboursAreMerged(t *testing.T) {
 	anon := func(ts int64, msgs ...string) Batch {
 		return withRecords(Batch{Count: uint32(len(msgs)), Timestamp: ts}, records(msgs...))
 	}
-	pr := proposalOf(anon(5, "a"), anon(9, "b", "c"), withRecords(Batch{Producer: [16]byte{1}, Count: 1}, records("p")),
+	pr := proposalOf(anon(5, "a"), anon(9, "b", "c"), withRecords(Batch{Sequence: Sequence{Producer: [16]byte{1}}, Count: 1}, records("p")),
 		anon(1, "d"), withRequestID(withRecords(Batch{Count: 1}, records("k")), [16]byte{1}), anon(2, "e"))
 	payload := pr.encode()
 	hs := decodeAll(t, payload)
@@ -115,7 +115,7 @@ func TestEntryStaysBelowItsLimitUnlessOneBatchIsLarger(t *testing.T) {
 func TestEncodingAProposalAllocatesOnce(t *testing.T) {
 	batches := make([]Batch, 64)
 	for i := range batches {
-		batches[i] = withRecords(Batch{Producer: [16]byte{byte(i), 1}, Count: 1}, records("some record"))
+		batches[i] = withRecords(Batch{Sequence: Sequence{Producer: [16]byte{byte(i), 1}}, Count: 1}, records("some record"))
 	}
 	pr := proposalOf(batches...)
 	require.LessOrEqual(t, testing.AllocsPerRun(20, func() {

@@ -11,12 +11,14 @@ import (
 	"github.com/logd-io/logd/internal/replica/leader/dispatch"
 	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
-// PendingBatch is a submitted batch that awaits its outcome.
+// PendingBatch is a submitted Batch or Progress that awaits its outcome.
 type PendingBatch struct {
 	batcher   *Batcher
 	batch     Batch
+	progress  Progress
 	requests  []request     // immutable once the batch is queued
 	lookups   []lookup      // by part; nil: the batch has no condition on a key
 	submitted time.Time     // when it was submitted
@@ -39,10 +41,9 @@ type PendingBatch struct {
 // Done is closed when the batch is decided.
 func (p *PendingBatch) Done() <-chan struct{} { return p.done }
 
-// Result waits for Done and returns the outcome. If the state machine refused the batch, the error is a *GapError,
-// *FencedError or *UnknownProducerError. For a legacy batch it may also be a *ReusedError, or a *record.InvalidError
-// for a mirrored or sealed topic. A *NotLeaderError or ErrDraining also means that the batch was certainly not appended.
-// After ErrOutcomeUnknown it may have been.
+// Result waits for Done and returns the outcome. After apierr.OutcomeUnknown the batch may have been appended. The state
+// machine refuses it with apierr.SequenceGap, Fenced or UnknownProducer, and a legacy batch also with the error of its
+// part. The error of Config.NotLeader and apierr.Draining also mean that it was certainly not appended.
 func (p *PendingBatch) Result() (Result, error) {
 	<-p.done
 	p.verified.Do(p.verify)
@@ -94,11 +95,11 @@ func (p *PendingBatch) decide(o machine.Outcome, base record.Offset, next record
 	case machine.TopicFull:
 		p.err = Refusal(record.DefaultTopic, o.Verdict)
 	case machine.Gap:
-		p.err = &GapError{Want: o.Want, Got: p.batch.FirstSeq}
+		p.err = apierr.SequenceGap{Want: o.Want, Got: p.batch.FirstSeq}
 	case machine.Fenced:
-		p.err = &FencedError{Epoch: o.Epoch}
+		p.err = apierr.Fenced{Epoch: o.Epoch}
 	default:
-		p.err = &UnknownProducerError{}
+		p.err = apierr.UnknownProducer{}
 	}
 }
 
@@ -128,19 +129,19 @@ func (p *PendingBatch) partResults(outcomes []machine.PartOutcome, base record.O
 			case machine.Repeated:
 				// The part was appended, but this node cannot look up its offset. After a refusal the client would append it
 				// again.
-				err = ErrOutcomeUnknown
+				err = apierr.OutcomeUnknown{}
 			case machine.Mirrored, machine.Sealed:
 				err = mirrorRefusal(parts[o.Cause].Topic, o.Verdict)
 			case machine.KeyConflict, machine.LookupOutdated:
 				err = p.conditionError(o)
 			case machine.Gap:
-				err = &GapError{Want: uint64(o.Want), Got: uint64(parts[from].Kafka.Sequence)}
+				err = apierr.SequenceGap{Want: uint64(o.Want), Got: uint64(parts[from].Kafka.Sequence)}
 			case machine.Fenced:
-				err = &FencedError{Epoch: o.Want}
+				err = apierr.Fenced{Epoch: o.Want}
 			case machine.NullKey:
 				err = &record.InvalidError{Field: "key", Why: fmt.Sprintf("it is null, but topic %q is compacted; give each record a key", parts[from].Topic)}
 			case machine.OtherRecords:
-				err = &ReusedError{Offset: o.Offset}
+				err = apierr.RequestIDReused{Offset: uint64(o.Offset)}
 			case machine.Moved, machine.NotDelivered, machine.AlreadyDone, machine.Stale, machine.GroupNotEmpty:
 				err = &dispatch.RefusedError{Consumer: parts[from].Done.Consumer, Verdict: o.Verdict}
 			default:

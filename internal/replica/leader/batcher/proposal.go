@@ -83,7 +83,7 @@ func canMerge(a, b *Batch) bool {
 
 // isPlain reports whether the batch is records for one topic, and nothing else.
 func (b *Batch) isPlain() bool {
-	if b.Producer != [16]byte{} || len(b.Parts) != 1 || b.Marks != nil {
+	if b.Producer != [16]byte{} || len(b.Parts) != 1 {
 		// A merged batch has one header, so the sequences of all but its first batch would be lost.
 		return false
 	}
@@ -113,17 +113,11 @@ func (pr *proposal) encode() []byte {
 
 // appendMerged appends neighbours as one batch.
 func appendMerged(out []byte, merged []*PendingBatch) []byte {
+	if merged[0].isProgress() {
+		return merged[0].progress.appendTo(out)
+	}
 	h := merged[0].batch.stored()
 	extra := 0
-	if h.Call != nil {
-		return entry.AppendTransactionCall(out, h.Call)
-	}
-	if h.Offsets != nil {
-		return entry.AppendGroupCommit(out, h.Offsets)
-	}
-	if h.Marks != nil {
-		return entry.AppendMarks(out, h.Marks...)
-	}
 	for _, p := range merged[1:] {
 		h.Count += p.batch.Count
 		h.Timestamp = max(h.Timestamp, p.batch.Timestamp)

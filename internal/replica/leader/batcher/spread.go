@@ -13,6 +13,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 // The leader chooses the partitions for a topic's bare name. Batch.Parts keep the client's order, by which retries are
@@ -150,7 +151,7 @@ type unlocatedPart struct {
 // spreadResult returns the result of part i, which is in the log. Its group is [from, to), and base is as for decide.
 func (p *PendingBatch) spreadResult(from, to, i int, o machine.PartOutcome, base record.Offset) PartResult {
 	// If the locations cannot be told, a refusal would make the client append the records again.
-	unknown := PartResult{Err: ErrOutcomeUnknown}
+	unknown := PartResult{Err: apierr.OutcomeUnknown{}}
 	part := &p.batch.Parts[i]
 	if part.Refused || o.Spread.Partitions > 1 && !p.batch.ReadsLocations {
 		return unknown
@@ -203,7 +204,7 @@ func (p *PendingBatch) locateSpread() {
 			continue
 		}
 		for i := u.from; i < u.to; i++ {
-			p.res.Parts[i] = PartResult{Err: ErrOutcomeUnknown}
+			p.res.Parts[i] = PartResult{Err: apierr.OutcomeUnknown{}}
 		}
 	}
 }

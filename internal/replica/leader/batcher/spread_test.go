@@ -18,7 +18,7 @@ func TestABatchHasNoMorePiecesThanAMirrorCanCopy(t *testing.T) {
 		part.Records = append(part.Records, records(field(5, fmt.Sprint(i)))...)
 	}
 	withParts := func(n int) *Batch {
-		b := &Batch{Parts: slices.Repeat([]record.Part{part}, n), Count: uint32(n) * part.Count, ReadsLocations: true}
+		b := &Batch{Parts: slices.Repeat([]record.Part{part}, n), Count: uint32(n) * part.Count, Client: Client{ReadsLocations: true}}
 		for i := range n {
 			b.spreadPart(i, i, record.MaxPartitions)
 		}

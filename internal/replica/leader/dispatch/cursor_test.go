@@ -12,6 +12,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/commitlog"
 )
 
@@ -191,9 +192,9 @@ func TestWaitingCallsAreBounded(t *testing.T) {
 				last = h
 			}
 		}
-		require.ErrorAs(t, l.nextErr(""), new(*dispatch.LimitError))
+		require.ErrorAs(t, l.nextErr(""), new(apierr.Overloaded))
 		_, _, err := l.d.Receive(l.ctx, dispatch.Caller{}, mail, dispatch.ReceiveRequest{Wait: time.Second})
-		require.ErrorAs(t, err, new(*dispatch.LimitError))
+		require.ErrorAs(t, err, new(apierr.Overloaded))
 		last.Release()
 		_, _, err = l.d.Receive(l.ctx, dispatch.Caller{}, mail, dispatch.ReceiveRequest{Wait: time.Second})
 		require.NoError(t, err)

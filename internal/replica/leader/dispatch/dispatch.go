@@ -54,7 +54,7 @@ type Caller struct {
 }
 
 // Dispatcher serves the consumers of one node. All methods may be called concurrently. They refuse a call with a
-// *record.InvalidError, a *RefusedError or a *LimitError, or return an error of Raft or of the catalog.
+// *record.InvalidError, a *RefusedError or an apierr.Overloaded, or return an error of Raft or of the catalog.
 type Dispatcher struct {
 	// Clock is the time of jobs, by default the system's. Set it before the first call.
 	Clock clock.Source

@@ -7,6 +7,7 @@ import (
 
 	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 // RefusedError is a verdict against a call on a consumer, or against the `done` of a produce. It changed nothing.
@@ -37,12 +38,15 @@ func (e *MissedError) Error() string {
 	return fmt.Sprintf("tombstones after offset %d have expired", e.Offset)
 }
 
-// LimitError refuses a call that may succeed when others have ended.
-type LimitError struct{ Why string }
+// limitRetryAfter is the retry delay for a caller that has met a limit of waiting calls or of records in flight.
+const limitRetryAfter = 100 * time.Millisecond
 
-func (e *LimitError) Error() string { return e.Why }
+// limitReached refuses a call that may succeed when others have ended.
+func limitReached(format string, args ...any) error {
+	return apierr.Overloaded{RetryAfter: limitRetryAfter, Why: fmt.Sprintf(format, args...), Limit: "consumers"}
+}
 
-var errTooManyWaiting = &LimitError{fmt.Sprintf("too many calls wait on cursors and queues: the limit is %d, and half of that for one principal", MaxWaiting)}
+var errTooManyWaiting = limitReached("too many calls wait on cursors and queues: the limit is %d, and half of that for one principal", MaxWaiting)
 
 // checkDuration returns a *record.InvalidError for the named field if d is negative or exceeds the given maximum.
 func checkDuration(field string, d, limit time.Duration) error {

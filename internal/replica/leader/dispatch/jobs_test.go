@@ -17,6 +17,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/commitlog"
 )
 
@@ -57,7 +58,7 @@ func (l *leader) count(n uint64, err error) int {
 func (l *leader) requireLimit(text string) {
 	l.t.Helper()
 	_, _, err := l.d.Receive(l.ctx, alice, mail, all)
-	require.ErrorAs(l.t, err, new(*dispatch.LimitError))
+	require.ErrorAs(l.t, err, new(apierr.Overloaded))
 	require.ErrorContains(l.t, err, text)
 }
 

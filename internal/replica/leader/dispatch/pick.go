@@ -2,7 +2,6 @@ package dispatch
 
 import (
 	"cmp"
-	"fmt"
 	"iter"
 	"slices"
 	"time"
@@ -44,7 +43,7 @@ type pick struct {
 	err      error               // reading a record has failed
 	evicted  error               // the record of a job is in the bucket
 	unread   [jobs.Finished]bool // the states of such jobs. Later jobs of those states must not overtake them
-	limit    error               // a *LimitError that keeps a job from the receiver
+	limit    error               // an apierr.Overloaded that keeps a job from the receiver
 	rescanAt time.Time           // when another pick may find more even if nothing else changes; zero: never
 	freed    <-chan struct{}     // from queue.changed
 }
@@ -298,7 +297,7 @@ func (p *pick) hasFreeLease() bool {
 }
 
 func (p *pick) inFlightLimit() error {
-	return &LimitError{fmt.Sprintf("%s has %d records in flight, as many as its max_in_flight allows", p.rc.name, p.Consumer.MaxOpen)}
+	return limitReached("%s has %d records in flight, as many as its max_in_flight allows", p.rc.name, p.Consumer.MaxOpen)
 }
 
 // take reads a job, and adds the mark that it needs. It returns false if it cannot.
@@ -434,7 +433,7 @@ func (p *pick) admit(j *jobs.Job, a record.Action) bool {
 	}
 	switch maxBlocked := p.Consumer.Effective().MaxBlocked; {
 	case a == record.Block && blocked >= uint64(maxBlocked):
-		p.limit = &LimitError{fmt.Sprintf("%s has %d jobs that wait for their keys, as many as its max_blocked allows", p.Consumer.Consumer, maxBlocked)}
+		p.limit = limitReached("%s has %d jobs that wait for their keys, as many as its max_blocked allows", p.Consumer.Consumer, maxBlocked)
 		return false
 	case a == record.Cancel, j.End() == j.Offset+1:
 		// The job needs no new row. Refusing it would keep a full table from draining (Q4).
@@ -447,8 +446,8 @@ func (p *pick) admit(j *jobs.Job, a record.Action) bool {
 		// Only leases free the rows of fresh jobs, so one job runs even beyond the limit (Q4).
 		return true
 	}
-	p.limit = &LimitError{fmt.Sprintf("%s cannot pass offset %d: all queues together track %d jobs, and the rest of queues.max_jobs (%d) is "+
-		"reserved; raise it, or cancel or purge jobs that need never run", p.Consumer.Consumer, j.Offset, quota.Rows, quota.Limit)}
+	p.limit = limitReached("%s cannot pass offset %d: all queues together track %d jobs, and the rest of queues.max_jobs (%d) is "+
+		"reserved; raise it, or cancel or purge jobs that need never run", p.Consumer.Consumer, j.Offset, quota.Rows, quota.Limit)
 	p.scheduleRescan(p.now.Add(time.Second)) // other queues may free rows
 	return false
 }

@@ -77,7 +77,7 @@ type receiver struct {
 }
 
 // Receive leases records to the caller, and creates a missing queue if it may. If no record becomes available in time, it
-// returns no records, with a *LimitError if a limit is the reason. It also returns the position up to which the
+// returns no records, with an apierr.Overloaded if a limit is the reason. It also returns the position up to which the
 // leader's log is readable.
 func (d *Dispatcher) Receive(ctx context.Context, caller Caller, name record.Consumer, ask ReceiveRequest) (_ []Delivery, position record.Position, err error) {
 	if err := ask.check("max_records"); err != nil {
