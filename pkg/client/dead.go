@@ -19,10 +19,6 @@ type RedriveOptions struct {
 	Limit uint64
 	// Progress, if set, gets the number of jobs redriven so far.
 	Progress func(total uint64)
-	// MayRepeat is never called: the cluster refuses the letter of a job that was cancelled or redriven.
-	//
-	// Deprecated: Leave it unset.
-	MayRepeat func()
 	// LeftOut, if set, gets each dead letter that the cluster has not taken back, since that would undo a later deletion or
 	// write of its key.
 	LeftOut func(LeftOutLetter)
