@@ -37,7 +37,7 @@ const (
 	format5Cluster = releasedData + "/cluster/format-5.tar.gz"
 )
 
-// Data that a release has stored opens completely. Every record is unchanged, repeated batches are recognised,
+// Data that a release has stored opens completely. Every record is unchanged, producers and request ids are known,
 // the log accepts new records and topics, and a node that joins gets all of it.
 func TestReleasedData(t *testing.T) {
 	t.Parallel()
@@ -60,9 +60,11 @@ func TestReleasedData(t *testing.T) {
 			require.Equal(t, want[len(want)-1].GetOffset()+1, next)
 			w.requireRecords(n, want)
 
-			again := appendFixedBatch(t, w)
-			require.True(t, again.GetDuplicate())
-			require.Equal(t, sequencedValue, string(want[again.GetParts()[0].GetOffset()-want[0].GetOffset()].GetValue()))
+			// A node that had forgotten the stored producer would accept only the sequence number 0.
+			require.Equal(t, next, appendFixedBatch(t, w, 1).GetParts()[0].GetOffset())
+			want = append(want, &logv1.Record{Offset: next, Value: []byte(sequencedValue)})
+			sequenced := next
+			next++
 			repeated := produceWithRequestID(t, w, requestIDValue)
 			require.Equal(t, requestIDValue, string(want[repeated-want[0].GetOffset()].GetValue()))
 
@@ -77,7 +79,9 @@ func TestReleasedData(t *testing.T) {
 			orders.more(100)
 			orders.halt()
 			require.Equal(t, repeated, produceWithRequestID(t, w, requestIDValue))
-			require.Equal(t, again.GetParts()[0].GetOffset(), appendFixedBatch(t, w).GetParts()[0].GetOffset())
+			again := appendFixedBatch(t, w, 1)
+			require.True(t, again.GetDuplicate())
+			require.Equal(t, sequenced, again.GetParts()[0].GetOffset())
 			require.Equal(t, next+100, produceWithRequestID(t, w, "beside topics"))
 			want = append(want, &logv1.Record{Offset: next + 100, Value: []byte("beside topics")})
 			w.restart(n, bin)
@@ -152,8 +156,8 @@ const (
 	requestIDValue = "with a request id"
 )
 
-// appendFixedBatch sends a batch as a proxy does, the same every time.
-func appendFixedBatch(t *testing.T, w *world) *nodev1.AppendResponse {
+// appendFixedBatch sends a batch as a proxy does, the same every time for each sequence number.
+func appendFixedBatch(t *testing.T, w *world, sequence uint64) *nodev1.AppendResponse {
 	t.Helper()
 	record, err := proto.Marshal(&logv1.Record{Value: []byte(sequencedValue)})
 	require.NoError(t, err)
@@ -161,7 +165,7 @@ func appendFixedBatch(t *testing.T, w *world) *nodev1.AppendResponse {
 	s, err := nodev1.NewNodeClient(w.dial(w.proxy.Name, w.leader())).Append(ctx)
 	require.NoError(t, err)
 	require.NoError(t, s.Send(&nodev1.AppendRequest{
-		ProducerId: bytes.Repeat([]byte{7}, 16), Epoch: 1, Count: 1,
+		ProducerId: bytes.Repeat([]byte{7}, 16), Epoch: 1, FirstSequence: sequence, Count: 1,
 		Parts: []*nodev1.Part{{Topic: "default", Count: 1, Records: protowire.AppendBytes(nil, record)}},
 	}))
 	resp, err := s.Recv()
@@ -211,7 +215,7 @@ func writeReleaseArchive(t *testing.T, archive string) {
 	for !hasFile(n, "log/start") || !hasFile(n, "checkpoints/*") {
 		produce(slices.Repeat([]*logv1.Record{{Value: bytes.Repeat([]byte("old "), 100)}}, 500)...)
 	}
-	appendFixedBatch(t, w)
+	appendFixedBatch(t, w, 0)
 	produceWithRequestID(t, w, requestIDValue)
 	produce(
 		&logv1.Record{},

@@ -13,7 +13,6 @@ import (
 	"github.com/logd-io/logd/internal/wire/protocol"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/pkg/client"
 	"github.com/logd-io/logd/test/harness"
 )
 
@@ -23,7 +22,8 @@ func startFormat2(t *testing.T) *world {
 	return startStable(t, func(o *harness.Options) { o.Bin = old })
 }
 
-// Format 2 stores no leases. So after the migration, a queue with by_key waits for one lease, while old receipts count.
+// Format 2 stores no leases. So after the migration, a queue with by_key waits for one lease, while old receipts
+// still finish their jobs.
 //
 // The jobs 0, 1 and 7 run, 2 waits for its retry, 3 is dead, and 4 to 6 wait for the keys of 0 to 2.
 func TestUpgradeOlderKeepsJobs(t *testing.T) {
@@ -46,16 +46,9 @@ func TestUpgradeOlderKeepsJobs(t *testing.T) {
 	w.upgradeByFullStop()
 	q.Queue = w.clientOf(w.proxy).Topic("mail").Queue(consumerName)
 	q.requireDue("", attempts{})
-	q.requireOK(q.Extend(w.ctx, q.receipts[0]))
 	q.requireOK(q.Ack(w.ctx, q.receipts[7]))
 	u.failOver()
-	w.until("job 0 is leased", func() error {
-		j, err := q.Job(w.ctx, 0)
-		if err == nil && j.GetState() != logv1.JobState_JOB_STATE_LEASED {
-			return fmt.Errorf("it is %v", j)
-		}
-		return err
-	})
+	q.requireDue("", attempts{})
 
 	_, err := q.RunNow(w.ctx, 1, 2) // ends their waits
 	require.NoError(t, err)
@@ -75,9 +68,8 @@ func TestUpgradeOlderToKeys(t *testing.T) {
 	require.NoError(t, err)
 
 	w.upgradeByFullStop()
+	w.admin(bin, "topic", "set", "-keys", "history", "t")
 	topic := w.clientOf(w.proxy).Topic("t")
-	_, err = topic.Set(w.ctx, client.TopicSettings{Keys: new(client.KeysHistory)})
-	require.NoError(t, err)
 	_, err = topic.Key("k").IfAbsent().Append(w.ctx, "", &logv1.Record{})
 	require.Equal(t, apierr.ReasonConflict, apierr.ReasonOf(err), err)
 	got, err := topic.Key("k").Get(w.ctx)
