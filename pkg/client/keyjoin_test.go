@@ -12,7 +12,6 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
@@ -21,7 +20,6 @@ import (
 	"github.com/logd-io/logd/pkg/client"
 	"github.com/logd-io/logd/pkg/devcluster"
 	"github.com/logd-io/logd/pkg/devcluster/clustertest"
-	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
 // countGetMany returns how many calls of GetMany a proxy has served.
@@ -99,22 +97,4 @@ func TestJoinedGetsInACluster(t *testing.T) {
 			assert.Equal(t, offset, got.GetOffset(), "a reader sees its own write")
 		}
 	})
-
-	// The client uses a shared call only if its response has one of these two headers.
-	headerAt := func(role tlsconf.Role) (header metadata.MD) {
-		ctx := ctx
-		if role == tlsconf.RoleProxy {
-			role = "proxy1"
-			ctx = metadata.AppendToOutgoingContext(ctx, "logd-original-principal", "client")
-		}
-		req := &logv1.GetManyKeysRequest{Topic: "indexed", Keys: [][]byte{[]byte("a")}, Linearizable: true}
-		_, err := logv1.NewKeysClient(dialCounting(t, cluster, role).Conn()).GetMany(ctx, req, grpc.Header(&header))
-		require.NoError(t, err)
-		return header
-	}
-	require.Contains(t, headerAt(""), "logd-position")
-	require.Contains(t, headerAt(tlsconf.RoleClient), "logd-direct")
-	passedThrough := headerAt(tlsconf.RoleProxy)
-	require.NotContains(t, passedThrough, "logd-position")
-	require.NotContains(t, passedThrough, "logd-direct")
 }

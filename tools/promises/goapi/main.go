@@ -47,7 +47,7 @@ func check(out io.Writer, file string, patterns []string) error {
 	if err != nil {
 		return err
 	}
-	selected, _, err := importable(patterns)
+	selected, module, err := importable(patterns)
 	if err != nil {
 		return err
 	}
@@ -55,7 +55,7 @@ func check(out io.Writer, file string, patterns []string) error {
 	if err != nil {
 		return err
 	}
-	broken := append(compare(released, current), unnamed(current)...)
+	broken := append(compare(released, current), unnamed(module, current)...)
 	for _, b := range broken {
 		fmt.Fprintln(out, b)
 	}

@@ -98,10 +98,10 @@ import "m/internal/trace"
 type Deps struct{ Tracing *trace.Tracing }
 `
 	want := []string{"m/pkg/agent: Deps needs an alias for trace.Tracing"}
-	if got := unnamed(declare(t, text)); !slices.Equal(got, want) {
+	if got := unnamed("m", declare(t, text)); !slices.Equal(got, want) {
 		t.Fatalf("got %q, want %q", got, want)
 	}
-	if got := unnamed(declare(t, text+"type Tracing = trace.Tracing\n")); got != nil {
+	if got := unnamed("m", declare(t, text+"type Tracing = trace.Tracing\n")); got != nil {
 		t.Fatalf("got %q despite the alias", got)
 	}
 }

@@ -7,8 +7,9 @@ import (
 	"slices"
 )
 
-// unnamed lists the internal types that the importable ones among the packages name in a declaration, and give no alias.
-func unnamed(packages map[string]*types.Package) (missing []string) {
+// unnamed lists the module's internal types that the importable ones among the packages name in a signature, and give no alias.
+func unnamed(module string, packages map[string]*types.Package) (missing []string) {
+	ours := newExposure(module)
 	users := map[*types.TypeName]types.Object{}
 	aliased := map[*types.TypeName]bool{}
 	for _, path := range slices.Sorted(maps.Keys(packages)) {
@@ -18,13 +19,13 @@ func unnamed(packages map[string]*types.Package) (missing []string) {
 		scope := packages[path].Scope()
 		for _, name := range scope.Names() {
 			o := scope.Lookup(name)
-			if !o.Exported() {
+			if _, isConstant := o.(*types.Const); isConstant || !o.Exported() {
 				continue
 			}
 			h := newExposure(path) // it stops at the types of other packages
 			h.walk(o.Type())
 			for t := range h.seen {
-				if named, ok := t.(*types.Named); ok && named.Obj().Pkg() != nil && isInternal(named.Obj().Pkg().Path()) {
+				if named, ok := t.(*types.Named); ok && ours.isInModule(named.Obj()) && isInternal(named.Obj().Pkg().Path()) {
 					users[named.Obj()] = o
 				}
 			}
