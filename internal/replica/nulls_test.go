@@ -252,9 +252,11 @@ func TestTheSwitchToFormat5MakesTombstones(t *testing.T) {
 		c.write("ann", "ann=", "bob", "-eve")
 		c.compactNow("users")
 		time.Sleep(2 * nullAge)
-		c.requireShown(".vv.") // format 4 also removes the last record
+		c.requireShown(".vvt")
 		c.write("joe")
 		c.compactNow("users")
+		time.Sleep(2 * nullAge)
+		c.requireShown(".vv.v")
 
 		require.NoError(t, c.leader().r.SwitchTo(entry.Format5))
 		histories{"ann": nil, "bob": {2}}.requireOn(c.cluster, "users")

@@ -296,6 +296,11 @@ func (r *namesRig) state(bare string) (lines []string) {
 		}
 	}
 	job := call(logv1.NewJobsClient(r.dial(tlsconf.RoleAdmin, "root")).List(r.ctx, &logv1.ListJobsRequest{Topic: bare, Queue: "billing"})).ok(r.t)
+	for _, j := range job.GetJobs() {
+		if j.GetState() == logv1.JobState_JOB_STATE_LEASED {
+			j.Time = 0 // each list converts a lease's end from the monotonic clock, so it may differ by a millisecond
+		}
+	}
 	return append(lines, job.String())
 }
 
