@@ -144,7 +144,8 @@ func TestOnlyAFollowerWithReadersLearnsOfACommitAtOnce(t *testing.T) {
 func TestARestartedFollowerLearnsTheLastCommitSoon(t *testing.T) {
 	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
-		c := newCluster(t, nil)
+		// With the harness's longer timeout, a quiet leader may pause for longer than this test waits.
+		c := newCluster(t, func(cfg *replica.Config) { cfg.Heartbeat = defaults.HeartbeatTimeout })
 		c.boot(3)
 		s := fill(c, 20)
 		l, f := s.leader(), s.followers()[0]
