@@ -203,9 +203,9 @@ func TestProduceIsTracedToItsCommit(t *testing.T) {
 	require.NotEmpty(t, segments) // more than one if a node was slow and the stream moved on
 	reachedEnd, onNode := false, 0
 	for _, seg := range segments {
-		fetches := r.children(seg, "logproxy", "node.v1.Node/FetchStream")
+		fetches := r.children(seg, "logproxy", "node.v1.Node/FetchTopicStream")
 		require.Len(t, fetches, 1)
-		onNode += len(r.children(fetches[0], "logd", "node.v1.Node/FetchStream"))
+		onNode += len(r.children(fetches[0], "logd", "node.v1.Node/FetchTopicStream"))
 		reachedEnd = reachedEnd || intAttr(seg, "logd.next_offset") == 65
 	}
 	require.True(t, reachedEnd, "a segment ends at the stream's last offset")

@@ -15,9 +15,7 @@ import (
 )
 
 func openForCuts(t *testing.T, partitions uint32, keys record.KeyMode) *store {
-	s := openStore(t, record.TopicConfig{Partitions: partitions, Keys: keys})
-	s.do(entry.SetFormat(entry.Format5, entry.Limits{Max: 1 << 20}))
-	return s
+	return openStore(t, record.TopicConfig{Partitions: partitions, Keys: keys})
 }
 
 func tombstoneOf(key string) []byte { return record.Tombstone([]byte(key), 1) }

@@ -8,7 +8,6 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -19,7 +18,6 @@ const largeBytes = 2 << 20
 // openWithLargeRecords returns a topic in which each partition has a small record, and later a large one with the key "large<n>".
 func openWithLargeRecords(t *testing.T, partitions int) *store {
 	s := openStore(t, record.TopicConfig{Partitions: uint32(partitions)})
-	s.do(entry.SetFormat(entry.Format5, entry.Limits{Max: 1 << 20}))
 	for p := range partitions {
 		s.putOneIn(p)
 	}

@@ -168,7 +168,6 @@ func (s *store) compactAndAge(partition int) {
 
 func TestExpiredTombstonesStopOnlyTheReadersThatNeededThem(t *testing.T) {
 	s := openStore(t, record.TopicConfig{Partitions: 2, Keys: record.KeysNewest})
-	s.do(entry.SetFormat(entry.Format5, entry.Limits{Max: 1 << 20}))
 	s.put(1, value("gone", 10), value("stays", 10))
 	early, caughtUp := whole(false), whole(false)
 	require.Equal(t, []string{"1:0"}, s.takeRecords(&early, 1))

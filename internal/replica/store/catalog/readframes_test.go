@@ -23,7 +23,6 @@ import (
 )
 
 func (s *store) allowFrames() {
-	s.do(entry.SetFormat(entry.Format5, entry.Limits{Max: 1 << 20}))
 	s.hasFrames = true
 }
 

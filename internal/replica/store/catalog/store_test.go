@@ -45,7 +45,7 @@ func openStoreOn(t testing.TB, n *node, disk *memfs.FS, config record.TopicConfi
 	t.Cleanup(packs.CloseBucket)
 	s.Packs = packs
 	limits := entry.Limits{Max: 1 << 20}
-	s.do(enable, entry.SetFormat(entry.FormatTables, limits), entry.SetFormat(entry.FormatExtended, limits))
+	s.do(enable, entry.SetFormat(entry.NewestFormat, limits))
 	s.create(config)
 	return s
 }
