@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
@@ -206,7 +207,7 @@ func appendKafkaBatch(ctx context.Context, cl *client.Client, t *topic, header *
 		}
 		part.Records = record.AppendToBatch(part.Records, encoded)
 	}
-	stream, err := nodev1.NewNodeClient(cl.Conn()).AppendKafka(ctx)
+	stream, err := nodev1.NewNodeClient(cl.Conn()).AppendKafka(metadata.AppendToOutgoingContext(ctx, record.MetadataLocations, "true"))
 	if err != nil {
 		return err
 	}

@@ -130,6 +130,9 @@ func isRefusal(err error) bool {
 	if apierr.ReasonOf(err) == apierr.ReasonAppendOnly {
 		return false // see forbiddenCalls
 	}
+	if strings.Contains(err.Error(), "is too old") {
+		return false // every such call would be refused, and the model would test nothing
+	}
 	refusals := []codes.Code{codes.InvalidArgument, codes.FailedPrecondition, codes.ResourceExhausted, codes.OutOfRange, codes.AlreadyExists}
 	return slices.Contains(refusals, status.Code(err)) || apierr.ReasonOf(err) == apierr.ReasonOverloaded || errors.Is(err, errExpected)
 }
