@@ -117,18 +117,21 @@ func (w *world) recoveryProblem() string {
 
 // checkAllRecords reads the records in every member's log.
 func (w *world) checkAllRecords() {
+	// The leader appends by itself too, such as a dead letter, and its followers learn of that a moment later.
+	w.awaitOnMembers(func(n *simNode) string {
+		w.o.mu.Lock()
+		defer w.o.mu.Unlock()
+		if shown, all := n.r.Log().Visible(), uint64(len(w.o.content)); shown != all {
+			return fmt.Sprintf("%s shows %d records of %d", n.id, shown, all)
+		}
+		return ""
+	})
 	voters, others := w.members()
 	for _, id := range append(voters, others...) {
 		w.mu.Lock()
 		n := w.hosts[id].node
 		w.mu.Unlock()
 		log := n.r.Log()
-		w.o.mu.Lock()
-		all := uint64(len(w.o.content))
-		w.o.mu.Unlock()
-		if v := log.Visible(); v != all {
-			w.o.violate("cluster recovers", "%s shows %d records of %d", id, v, all)
-		}
 		for off := log.Lowest(); off < log.Visible(); {
 			batches, err := log.Read(off, 1<<16)
 			if lowest := log.Lowest(); off < lowest { // a topic's retention age has raised the lowest offset

@@ -151,8 +151,12 @@ func (s *story) handsOver(d time.Duration, to ...*simNode) {
 	s.t.Logf("the longest write took %v", s.longest)
 }
 
+// says waits until n gives that reason for its decision. A follower that lags at one sample changes the reason until the next.
 func (s *story) says(n *simNode, text string) {
 	s.t.Helper()
+	for i := 0; i < 30 && !strings.Contains(n.r.Stats().SlowLeader, text); i++ {
+		s.run(s.period, nil)
+	}
 	assert.Contains(s.t, n.r.Stats().SlowLeader, text)
 }
 
