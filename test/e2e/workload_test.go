@@ -245,17 +245,6 @@ func (c *workload) runReader(p int, client logv1.LogClient) {
 	}
 }
 
-// more waits until the clients have appended 500 more records, or one has failed.
-func (c *workload) more() {
-	want := c.appended.Load() + 500
-	c.w.until("the clients write", func() error {
-		if !c.isStopped() && c.appended.Load() < want {
-			return errors.New("not yet")
-		}
-		return nil
-	})
-}
-
 // finish stops the clients and checks their history against every node's log, even if a client got an error.
 func (c *workload) finish() *history.History {
 	t, w := c.w.t, c.w

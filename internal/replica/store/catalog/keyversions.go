@@ -1,7 +1,6 @@
 package catalog
 
 import (
-
 	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/wire/record"
 )
