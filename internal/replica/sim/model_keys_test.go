@@ -237,6 +237,12 @@ func (o *oracle) missesTombstone(in simInput) bool {
 	})
 }
 
+// hasLookedUp reports whether the leader has searched the topic that the part names now; mu is held.
+func (o *oracle) hasLookedUp(p *record.Part) bool {
+	scope := o.model.scopeOf(p) // empty if the topic does not exist
+	return len(scope) > 0 && scope[0].id == p.If.Found.TopicID
+}
+
 // checkConditions compares the verdicts on conditions with the model's; mu is held.
 func (o *oracle) checkConditions(parts []record.Part, got, want []machine.PartOutcome) {
 	for i := range min(len(got), len(want)) {
@@ -248,7 +254,7 @@ func (o *oracle) checkConditions(parts []record.Part, got, want []machine.PartOu
 			o.counts.Conditions++
 		case v == machine.KeyConflict:
 			o.counts.KeyConflicts++
-		case v == machine.LookupOutdated && p.If.Found.TopicID == o.model.scopeOf(p)[0].id:
+		case v == machine.LookupOutdated && o.hasLookedUp(p):
 			o.counts.OutdatedLookups++
 		case v == machine.LookupOutdated:
 			o.counts.FailedLookups++
