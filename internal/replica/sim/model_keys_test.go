@@ -239,7 +239,10 @@ func (o *oracle) missesTombstone(in simInput) bool {
 
 // hasLookedUp reports whether the leader has searched the topic that the part names now; mu is held.
 func (o *oracle) hasLookedUp(p *record.Part) bool {
-	scope := o.model.scopeOf(p) // empty if the topic does not exist
+	if o.model.topic(p.Topic) == nil {
+		return false
+	}
+	scope := o.model.scopeOf(p)
 	return len(scope) > 0 && scope[0].id == p.If.Found.TopicID
 }
 
