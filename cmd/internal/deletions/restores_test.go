@@ -185,6 +185,7 @@ func (w *world) noteRestore(r *restore) {
 		}
 		t.id = seen[t.name].Id
 		t.noteReturn(r)
+		t.noteFirstTrusted(seen[t.name])
 		if r.target() != r.name {
 			t.noteRenaming(seen[t.name])
 		}
@@ -217,6 +218,13 @@ func (t *topic) noteReturn(r *restore) {
 		for _, j := range q.jobs {
 			j.note("restored")
 		}
+	}
+}
+
+// noteFirstTrusted lets append_only_from rise over records that had expired before the backup, since it then vouches for the same ones.
+func (t *topic) noteFirstTrusted(s *seenTopic) {
+	if t.config.AppendOnly && s.AppendOnlyFrom <= min(s.Lowest, t.next()) {
+		t.appendOnlyFrom = max(t.appendOnlyFrom, s.AppendOnlyFrom)
 	}
 }
 
