@@ -292,6 +292,7 @@ func (w *world) checkQueues(t *topic, s *seenTopic) {
 			w.violation("changed without a cause", "queue %s/%s has %+v, not %+v", t.name, q.name, got.config(), q.config)
 		}
 		t.dropForeign(q, got.jobs)
+		t.dropPlaceholders(q, got.jobs)
 		for offset, j := range got.jobs {
 			if q.jobs[offset] == nil {
 				w.violation("exists again", "queue %s has a job in state %v for %s", q.name, j.State, describeRecord(t, t.records[offset]))

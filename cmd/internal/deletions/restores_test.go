@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -18,6 +19,7 @@ import (
 	"github.com/logd-io/logd/internal/clients/cli"
 	"github.com/logd-io/logd/internal/replica/export"
 	"github.com/logd-io/logd/internal/wire/record"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
 )
 
@@ -31,6 +33,7 @@ type restore struct {
 	replaces      bool
 	listsErasures bool // false: -no-erasures
 	retainAge     *time.Duration
+	began         time.Time
 }
 
 func (r *restore) target() string { return cmp.Or(r.as, r.name) }
@@ -56,6 +59,7 @@ func (w *world) restore(r restore) {
 	if slices.ContainsFunc(w.voters, func(v *voter) bool { return v.file.Topics.Max != config.DefaultNode().Topics.Max }) {
 		return // a quota would leave the restore unfinished
 	}
+	r.began = time.Now()
 	dir := w.t.TempDir()
 	defer func() { require.NoError(w.t, os.RemoveAll(dir)) }()
 	source, err := export.NewReader(bytes.NewReader(r.file))
@@ -228,6 +232,15 @@ func (t *topic) noteFirstTrusted(s *seenTopic) {
 	}
 }
 
+// dropPlaceholders ignores the jobs that compaction had ended when the backup began, but whose rows the queue still had. The backup
+// has placeholders for them, which no worker gets.
+func (t *topic) dropPlaceholders(q *queue, listed map[uint64]*logv1.Job) {
+	maps.DeleteFunc(listed, func(offset uint64, j *logv1.Job) bool {
+		r := t.records[offset]
+		return q.jobs[offset] == nil && client.IsErased(j.Record) && r.deletedBy != nil && !r.restoredAt.IsZero()
+	})
+}
+
 // noteRenaming follows: "With -as, queues lose their schedules." A record for one queue of the original becomes a job of each
 // queue that has yet to pass it.
 func (t *topic) noteRenaming(s *seenTopic) {
@@ -250,6 +263,9 @@ func (t *topic) noteNewOffsets(r *restore, s *seenTopic) {
 	listed := slices.Clone(r.erasedKeys)
 	for t.next() < s.Next {
 		got := s.records[t.next()]
+		if got == nil && len(listed) > 0 && t.isCompacted() { // a tombstone of a short age can go before the restore returns
+			got = &logv1.Record{Key: []byte(listed[0]), Tombstone: true, AppendTime: r.began.UnixNano()}
+		}
 		i := slices.Index(listed, string(got.GetKey()))
 		if i < 0 || !got.GetTombstone() {
 			return // checkNewRecords judges it
