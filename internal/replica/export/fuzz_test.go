@@ -44,7 +44,7 @@ func FuzzReader(f *testing.F) {
 		var err error
 		used := testutil.Allocated(func() {
 			var x *Reader
-			x, err = NewReader(bytes.NewReader(b))
+			x, err = newPlainReader(bytes.NewReader(b))
 			if err != nil {
 				return
 			}

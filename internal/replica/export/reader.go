@@ -24,9 +24,19 @@ type Reader struct {
 	buf []byte
 }
 
-// NewReader reads the header. The error is an *Error if r is not an export.
+const readBufferBytes = 256 << 10
+
+// NewReader reads the header of an export, which may be compressed with gzip or zstd. The error is an *Error if r is not an export.
 func NewReader(r io.Reader) (*Reader, error) {
-	x := &Reader{r: bufio.NewReaderSize(r, 256<<10), sum: crc32.New(castagnoli)}
+	contents, err := decompress(bufio.NewReaderSize(r, readBufferBytes))
+	if err != nil {
+		return nil, err
+	}
+	return newPlainReader(contents)
+}
+
+func newPlainReader(r io.Reader) (*Reader, error) {
+	x := &Reader{r: bufio.NewReaderSize(r, readBufferBytes), sum: crc32.New(castagnoli)}
 	b, err := x.take(headerBytes)
 	if err != nil {
 		return nil, err
@@ -207,10 +217,10 @@ func (x *Reader) readEnd() error {
 		return x.errorf("%v", err)
 	}
 	// Of two concatenated exports, the second would otherwise be dropped unnoticed.
-	if _, err := x.r.Peek(1); !errors.Is(err, io.EOF) {
-		return x.errorf("unexpected data after the end marker")
+	if _, err := x.r.Peek(1); err != nil {
+		return err // io.EOF, unless the end of a compressed file is corrupt
 	}
-	return io.EOF
+	return x.errorf("unexpected data after the end marker")
 }
 
 // Check reads and verifies a whole export. It returns the header, and the value to pass to Header.Contents.
