@@ -182,7 +182,7 @@ func onlyOnce(set func(string) error) func(string) error {
 
 // styleFlags adds the flags that say how a record is printed. The returned function checks them.
 func styleFlags(fs *flag.FlagSet, env cli.Env) func() (consume.Style, error) {
-	s := consume.Style{Terminal: env.Interactive || cli.IsTerminal(env.Stdout), OnBareTombstone: sync.OnceFunc(func() {
+	s := consume.Style{Terminal: env.IsOnScreen() || cli.IsTerminal(env.Stdout), OnBareTombstone: sync.OnceFunc(func() {
 		warnf(env)("a tombstone, which deletes a key, is printed as an empty value; -format json tells them apart")
 	})}
 	format := cli.FormatFlag(fs)
@@ -241,7 +241,7 @@ func printRange(ctx context.Context, env cli.Env, connect *cli.Connect, topic st
 		return err
 	}
 	defer c.Close()
-	if o.Follow && env.Interactive {
+	if o.Follow && env.IsOnScreen() {
 		fmt.Fprintln(env.Stderr, "Waiting for new records at the end of the log. Press Ctrl-C to end.")
 	}
 	out := newLineWriter(env.Stdout)

@@ -55,7 +55,7 @@ dev -nodes 5 -data-dir ./dev`,
 				// The command also ends, and cleans up, when its terminal is closed.
 				ctx, stop := signal.NotifyContext(ctx, syscall.SIGHUP)
 				defer stop()
-				if env.Interactive {
+				if env.IsOnScreen() {
 					// A raw terminal needs a carriage return to go to the start of the line.
 					env.Stdout = crlfWriter{env.Stdout}
 					env.Stderr = crlfWriter{env.Stderr}

@@ -66,10 +66,10 @@ func parseStart(flag, text string) (syntax.Start, error) {
 func yesFlag(fs *flag.FlagSet) *bool { return fs.Bool("yes", false, "do not ask for confirmation") }
 
 // confirm makes the user type id, such as a node's id or a topic's name, before a change that cannot be undone.
-// It prints the warning before the question. Both go to stderr if stdout is for JSON.
+// It prints the warning before the question. Both go to stderr if stdout is for a program.
 func confirm(env cli.Env, format cli.Format, warning, id string) error {
 	w := env.Stdout
-	if format == cli.JSON {
+	if format == cli.JSON || env.IsRedirected {
 		w = env.Stderr
 	}
 	fmt.Fprintf(w, "%s\nType %s to continue: ", warning, id)

@@ -65,7 +65,7 @@ func (c *keyCall) list(ctx context.Context, prefix []byte) (*consume.KeyList, er
 		return nil, err
 	}
 	defer server.Close()
-	if c.env.Interactive {
+	if c.env.IsOnScreen() {
 		fmt.Fprintf(c.env.Stderr, "Reading all of topic %s to find its keys.\n", *c.topic)
 	}
 	scanned := cli.ShowCounter(c.env, "scanning", "records")

@@ -18,7 +18,7 @@ import (
 // openKeyboard returns the keys that are pressed on a terminal. Without a terminal, keys is nil.
 func openKeyboard(env cli.Env) (keys <-chan byte, restore func(), err error) {
 	stdin, ok := env.Stdin.(*os.File)
-	if !env.Interactive || !ok {
+	if !env.IsOnScreen() || !ok {
 		return nil, func() {}, nil
 	}
 	fd := int(stdin.Fd())

@@ -78,19 +78,24 @@ type Env struct {
 	Stdout, Stderr io.Writer
 	Environ        []string // as from os.Environ
 	Terminal       bool     // Stderr is a terminal, so that progress is shown
-	Interactive    bool     // Stdin and Stdout are terminals
+	Interactive    bool     // Stdin is a terminal, so a person can answer a question
+	IsRedirected   bool     // Stdout is a pipe or a file
 }
+
+// IsOnScreen reports whether a person types the input and sees the output.
+func (e Env) IsOnScreen() bool { return e.Interactive && !e.IsRedirected }
 
 // OSEnv returns the environment of this process.
 func OSEnv() Env {
 	isTerminal := func(f *os.File) bool { return term.IsTerminal(int(f.Fd())) }
 	return Env{
-		Stdin:       os.Stdin,
-		Stdout:      os.Stdout,
-		Stderr:      os.Stderr,
-		Environ:     os.Environ(),
-		Terminal:    isTerminal(os.Stderr),
-		Interactive: isTerminal(os.Stdin) && isTerminal(os.Stdout),
+		Stdin:        os.Stdin,
+		Stdout:       os.Stdout,
+		Stderr:       os.Stderr,
+		Environ:      os.Environ(),
+		Terminal:     isTerminal(os.Stderr),
+		Interactive:  isTerminal(os.Stdin),
+		IsRedirected: !isTerminal(os.Stdout),
 	}
 }
 

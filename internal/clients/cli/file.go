@@ -11,7 +11,7 @@ import (
 // "-" stands for stdout, unless that is a terminal.
 func MakeFile(env Env, file string, write func(io.Writer) error) error {
 	if file == "-" {
-		if env.Interactive {
+		if env.IsOnScreen() {
 			return Usagef("-o is needed: the output is binary and cannot go to a terminal")
 		}
 		return write(env.Stdout)
