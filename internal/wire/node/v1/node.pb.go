@@ -2634,9 +2634,11 @@ type ClusterView struct {
 	Version       string  `protobuf:"bytes,17,opt,name=version,proto3" json:"version,omitempty"`
 	DiskFreeBytes *uint64 `protobuf:"varint,18,opt,name=disk_free_bytes,json=diskFreeBytes,proto3,oneof" json:"disk_free_bytes,omitempty"`
 	// The number of package protocol. Protocol 5 omits it.
-	Protocol      uint32 `protobuf:"varint,19,opt,name=protocol,proto3" json:"protocol,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Protocol uint32 `protobuf:"varint,19,opt,name=protocol,proto3" json:"protocol,omitempty"`
+	// The clusters that a mirror has linked to this one. Their proxies may move here after a failover.
+	LinkedClusterIds []string `protobuf:"bytes,20,rep,name=linked_cluster_ids,json=linkedClusterIds,proto3" json:"linked_cluster_ids,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *ClusterView) Reset() {
@@ -2800,6 +2802,13 @@ func (x *ClusterView) GetProtocol() uint32 {
 		return x.Protocol
 	}
 	return 0
+}
+
+func (x *ClusterView) GetLinkedClusterIds() []string {
+	if x != nil {
+		return x.LinkedClusterIds
+	}
+	return nil
 }
 
 type Peer struct {
@@ -5451,7 +5460,7 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\fheartbeat_ms\x18\x01 \x01(\rR\vheartbeatMs\x12!\n" +
 	"\foffsets_step\x18\x02 \x01(\x04R\voffsetsStep\x12\x1c\n" +
 	"\tpositions\x18\x03 \x01(\bR\tpositions\x12\x1c\n" +
-	"\tprincipal\x18\x04 \x01(\tR\tprincipal\"\xda\x04\n" +
+	"\tprincipal\x18\x04 \x01(\tR\tprincipal\"\x88\x05\n" +
 	"\vClusterView\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x12\n" +
@@ -5473,7 +5482,8 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\fbucket_waits\x18\x10 \x01(\x04H\x00R\vbucketWaits\x88\x01\x01\x12\x18\n" +
 	"\aversion\x18\x11 \x01(\tR\aversion\x12+\n" +
 	"\x0fdisk_free_bytes\x18\x12 \x01(\x04H\x01R\rdiskFreeBytes\x88\x01\x01\x12\x1a\n" +
-	"\bprotocol\x18\x13 \x01(\rR\bprotocolB\x0f\n" +
+	"\bprotocol\x18\x13 \x01(\rR\bprotocol\x12,\n" +
+	"\x12linked_cluster_ids\x18\x14 \x03(\tR\x10linkedClusterIdsB\x0f\n" +
 	"\r_bucket_waitsB\x12\n" +
 	"\x10_disk_free_bytes\"G\n" +
 	"\x04Peer\x12\x0e\n" +
