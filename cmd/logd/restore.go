@@ -10,8 +10,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/google/uuid"
-
 	"github.com/logd-io/logd/cmd/internal/validate"
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/base/syntax"
@@ -73,7 +71,6 @@ restore -from s3://logs/prod -from-endpoint http://127.0.0.1:9000 data`,
 					return validate.Show(env, err)
 				}
 				r.Home = args[0]
-				r.Cluster = uuid.NewString()
 				return restore(ctx, env, r, target, from, to, *takeOver, *format)
 			}
 		},

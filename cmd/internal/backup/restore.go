@@ -8,8 +8,6 @@ import (
 	"os"
 	"time"
 
-	"github.com/google/uuid"
-
 	"github.com/logd-io/logd/cmd/internal/topicconfig"
 	"github.com/logd-io/logd/internal/replica/export"
 	"github.com/logd-io/logd/internal/replica/offline"
@@ -144,7 +142,7 @@ type Restored struct {
 
 // Restore makes a data directory from a backup. After an error, no node starts in it.
 func Restore(ctx context.Context, r io.Reader, o RestoreOptions) (Restored, error) {
-	im := offline.Import{FS: vfs.OS{}, Home: o.DataDir, Dir: datadir.Subdir, Name: o.Name, Cluster: uuid.NewString(), WithoutAges: o.WithoutAges, Now: time.Now()}
+	im := offline.Import{FS: vfs.OS{}, Home: o.DataDir, Dir: datadir.Subdir, Name: o.Name, WithoutAges: o.WithoutAges, Now: time.Now()}
 	im.Progress = func(records uint64) error {
 		o.Progress(records)
 		return context.Cause(ctx)
@@ -154,5 +152,5 @@ func Restore(ctx context.Context, r io.Reader, o RestoreOptions) (Restored, erro
 		return Restored{}, err
 	}
 	d := export.Default(made.Topics)
-	return Restored{o.DataDir, made.NodeID, im.Cluster, d.First, d.Next, NewContents(made.Topics, made.Consumers, made.Records), made.Expired}, nil
+	return Restored{o.DataDir, made.NodeID, made.Cluster, d.First, d.Next, NewContents(made.Topics, made.Consumers, made.Records), made.Expired}, nil
 }

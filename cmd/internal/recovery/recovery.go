@@ -8,13 +8,12 @@ import (
 	"fmt"
 	"os"
 
-	"github.com/google/uuid"
-
 	"github.com/logd-io/logd/cmd/internal/inspect"
 	"github.com/logd-io/logd/internal/base/files"
 	"github.com/logd-io/logd/internal/node/bootstrap"
 	"github.com/logd-io/logd/internal/replica/offline"
 	"github.com/logd-io/logd/internal/replica/store/datadir"
+	"github.com/logd-io/logd/internal/wire/lineage"
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
@@ -78,7 +77,7 @@ func NewPlan(o *inspect.Node, opt Options) (_ *Plan, err error) {
 	if self.NeedsSalvage && isAccepted {
 		err = p.planSalvage(o, opt.Meter)
 	} else {
-		p.Task, err = o.PlanRebuild(uuid.NewString())
+		p.Task, err = o.PlanRebuild(lineage.Successor(o.Cluster))
 	}
 	switch why := self.NextStart.Refused; {
 	case err != nil && self.NeedsSalvage && !isAccepted:
@@ -99,7 +98,7 @@ func (p *Plan) planSalvage(o *inspect.Node, meter inspect.Meter) (err error) {
 	if err != nil {
 		return err
 	}
-	p.Task, err = o.PlanRebuildFrom(p.Salvage, uuid.NewString())
+	p.Task, err = o.PlanRebuildFrom(p.Salvage, lineage.Successor(o.Cluster))
 	if err != nil {
 		return err
 	}

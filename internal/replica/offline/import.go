@@ -21,6 +21,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/replica/state/manifest"
 	"github.com/logd-io/logd/internal/replica/store/datadir"
+	"github.com/logd-io/logd/internal/wire/lineage"
 	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/pkg/vfs"
 )
@@ -38,7 +39,7 @@ type Import struct {
 	Home    string // the data directory to make; absent or empty
 	Dir     string // the replica's, within it
 	Name    string // the certificate name of the node
-	Cluster string // uuid of the new cluster
+	Cluster string // uuid of the new cluster; empty: a successor of the export's
 	// WithoutAges drops the topics' retention periods.
 	WithoutAges  bool
 	Now          time.Time                  // for ImportResult.Expired
@@ -49,6 +50,7 @@ type Import struct {
 // ImportResult describes the result of an import.
 type ImportResult struct {
 	NodeID    string
+	Cluster   string
 	Topics    []export.Topic
 	Consumers []export.Consumer
 	Records   uint64
@@ -59,7 +61,7 @@ type ImportResult struct {
 // offsets. Until Run succeeds, the directory is marked as unfinished and no node starts in it. An incomplete
 // or corrupt export gives an *export.Error.
 func (im Import) Run(from io.Reader) (out ImportResult, err error) {
-	if err := errors.Join(identity.CheckCluster(im.Cluster), identity.CheckNode(im.Name+".00000000")); err != nil {
+	if err := identity.CheckNode(im.Name + ".00000000"); err != nil {
 		return out, err
 	}
 	names, err := im.FS.List(im.Home)
@@ -74,6 +76,11 @@ func (im Import) Run(from io.Reader) (out ImportResult, err error) {
 	if err != nil {
 		return out, err // nothing was made yet
 	}
+	im.Cluster = cmp.Or(im.Cluster, lineage.Successor(x.Header.Cluster))
+	if err := identity.CheckCluster(im.Cluster); err != nil {
+		return out, err
+	}
+	out.Cluster = im.Cluster
 	ages := map[string]time.Duration{}
 	for i := range x.Header.Topics {
 		t := &x.Header.Topics[i]

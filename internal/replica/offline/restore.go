@@ -1,6 +1,7 @@
 package offline
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -18,6 +19,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/store/bucket"
 	"github.com/logd-io/logd/internal/replica/store/datadir"
 	"github.com/logd-io/logd/internal/replica/store/pack"
+	"github.com/logd-io/logd/internal/wire/lineage"
 	"github.com/logd-io/logd/pkg/vfs"
 	"github.com/logd-io/logd/pkg/vfs/overlay"
 )
@@ -28,7 +30,7 @@ type Restore struct {
 	Home    string // the data directory to make; absent, empty, or that of an unfinished restore
 	Dir     string // the replica's, within it
 	Name    string // the certificate name of the node
-	Cluster string // uuid of the new cluster; an unfinished restore keeps its own
+	Cluster string // uuid of the new cluster; empty: a successor of the bucket's. An unfinished restore keeps its own
 	From    bucket.Store
 	// To is the new cluster's bucket. If it is From, the cluster takes that over. If it is nil, all packs go onto the disk.
 	To           bucket.Store
@@ -91,7 +93,7 @@ type restorer struct {
 }
 
 func (r *restorer) run(ctx context.Context) (err error) {
-	if err := errors.Join(identity.CheckCluster(r.Cluster), identity.CheckNode(r.Name+".00000000"), r.checkHome()); err != nil {
+	if err := errors.Join(identity.CheckNode(r.Name+".00000000"), r.checkHome()); err != nil {
 		return err
 	}
 	if r.task.Kind != "" && r.OnResume != nil {
@@ -181,6 +183,10 @@ func (r *restorer) readBuckets(ctx context.Context) (err error) {
 		return err
 	}
 	if err := r.readPoint(); err != nil {
+		return err
+	}
+	r.Cluster = cmp.Or(r.Cluster, lineage.Successor(r.m.Cluster))
+	if err := identity.CheckCluster(r.Cluster); err != nil {
 		return err
 	}
 	r.out.Former = r.m.Cluster
