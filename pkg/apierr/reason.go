@@ -36,6 +36,7 @@ const (
 	ReasonGroupNotFound   Reason = "GROUP_NOT_FOUND"
 	ReasonAlreadyDone     Reason = "ALREADY_DONE"
 	ReasonConsumerLimit   Reason = "CONSUMER_LIMIT"
+	ReasonJobsLost        Reason = "JOBS_LOST"
 
 	ReasonKeyNotFound      Reason = "KEY_NOT_FOUND"
 	ReasonKeysDisabled     Reason = "KEYS_DISABLED"
@@ -79,5 +80,6 @@ const (
 	KeyRecordKey    = "key"            // the beginning of a record's key, in base64
 	KeyErased       = "erased"         // "true" if a key's newest record is erased
 	KeyExpected     = "expected"       // the offset that a conditional append asked for
+	KeyJobs         = "jobs"           // with JOBS_LOST: how many
 	KeyPosition     = "position"       // how many records, of all topics, the responding node has made readable
 )

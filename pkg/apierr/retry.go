@@ -76,7 +76,7 @@ func RetryOf(r Reason) Retry {
 	case ReasonInvalid, ReasonRequestIDReused, ReasonFenced, ReasonUnknownProducer, ReasonSequenceGap,
 		ReasonOutOfRange, ReasonBehind, ReasonPositionUnknown, ReasonResumeFailed, ReasonNotRead,
 		ReasonConflict, ReasonTopicNotFound, ReasonTopicExists, ReasonTopicLimit,
-		ReasonCursorMoved, ReasonCursorNotFound, ReasonQueueNotFound, ReasonGroupNotFound, ReasonAlreadyDone, ReasonConsumerLimit,
+		ReasonCursorMoved, ReasonCursorNotFound, ReasonQueueNotFound, ReasonGroupNotFound, ReasonAlreadyDone, ReasonConsumerLimit, ReasonJobsLost,
 		ReasonKeyNotFound, ReasonKeysDisabled, ReasonCompacted, ReasonTombstonesMissed, ReasonAppendOnly, ReasonPartitioned:
 		return RetryNever
 	default:

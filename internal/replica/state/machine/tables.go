@@ -161,6 +161,7 @@ func (s *topics) fields(c *row.Codec) {
 	row.Int(c, 10, &s.changed)
 	row.Message(c, 11, &s.Outcomes, (*Outcomes).fields)
 	row.Int(c, 12, &s.erased.forgottenUntil)
+	c.Bool(17, &s.HasReportedStarts)
 }
 
 func (l *Link) fields(c *row.Codec) {

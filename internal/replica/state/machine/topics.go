@@ -35,7 +35,7 @@ type Topic struct {
 	Origin        Origin
 	Pins          Pins
 	Keys          Keys
-	IsFull        bool // unfinished jobs fill its retain_size
+	IsFull        bool // it refuses produces, since jobs take too much space
 	// AppendOnlyFrom is the offset from which the records of an append-only topic name their true writer. Other topics have 0.
 	AppendOnlyFrom record.Offset
 	KafkaSettings  record.KafkaSettings // only partition 0 has them
@@ -43,6 +43,9 @@ type Topic struct {
 	LargestPart uint32
 
 	Transactions PartitionTransactions
+
+	// These follow from the queues, so no checkpoint has them. They are false before format 6.
+	HasQueues, HasDeadJobs bool
 }
 
 // HasRecords reports whether the topic keeps any record above its floor.
@@ -62,6 +65,8 @@ type Summary struct {
 	StateBytes int    // what topics, cursors and queues may take in a checkpoint of format 2
 	JobRows    int
 	Outcomes   Outcomes
+	// HasReportedStarts says that a Kafka client has asked where a partition begins. It is false before format 6.
+	HasReportedStarts bool
 }
 
 // deletion remembers a deleted name.
@@ -92,7 +97,9 @@ type topics struct {
 	groups       *groups
 	transactions *transactions
 	erased       lastErasures // empty before format 5
-	changed      uint64       // with a bucket, the last entry that a restore point should have
+	// unnoted names the topics whose HasQueues or HasDeadJobs may be outdated. It is empty between entries.
+	unnoted []string
+	changed uint64 // with a bucket, the last entry that a restore point should have
 }
 
 func newTopics() *topics {
