@@ -620,6 +620,8 @@ type MirrorTopic struct {
 	AppendOnlyFrom uint64 `protobuf:"varint,23,opt,name=append_only_from,json=appendOnlyFrom,proto3" json:"append_only_from,omitempty"`
 	// The settings that Kafka's clients have given, as lines of name=value.
 	KafkaSettings string `protobuf:"bytes,26,opt,name=kafka_settings,json=kafkaSettings,proto3" json:"kafka_settings,omitempty"`
+	// As in BackupTopic.
+	DeletedQueues string `protobuf:"bytes,50,opt,name=deleted_queues,json=deletedQueues,proto3" json:"deleted_queues,omitempty"`
 	// The size of the largest batch that the topic has ever got, if that exceeds 1 MiB.
 	LargestPart uint32 `protobuf:"varint,27,opt,name=largest_part,json=largestPart,proto3" json:"largest_part,omitempty"`
 	// These two are as in BackupTopic. Unlike compaction.doubtful_before, they cover topics without keys.
@@ -804,6 +806,13 @@ func (x *MirrorTopic) GetAppendOnlyFrom() uint64 {
 func (x *MirrorTopic) GetKafkaSettings() string {
 	if x != nil {
 		return x.KafkaSettings
+	}
+	return ""
+}
+
+func (x *MirrorTopic) GetDeletedQueues() string {
+	if x != nil {
+		return x.DeletedQueues
 	}
 	return ""
 }
@@ -1941,7 +1950,7 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\aversion\x18\x05 \x01(\x04R\aversion\x12\x18\n" +
 	"\areached\x18\x06 \x01(\x04R\areached\x12\x14\n" +
 	"\x05exact\x18\a \x01(\bR\x05exact\x12\x18\n" +
-	"\arestore\x18\b \x01(\bR\arestore\"\xc0\v\n" +
+	"\arestore\x18\b \x01(\bR\arestore\"\xe7\v\n" +
 	"\vMirrorTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x16\n" +
@@ -1964,7 +1973,8 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\x0ecursor_commits\x18\x1e \x03(\v2'.node.v1.MirrorTopic.CursorCommitsEntryR\rcursorCommits\x12\x14\n" +
 	"\x05empty\x18\x15 \x01(\bR\x05empty\x12(\n" +
 	"\x10append_only_from\x18\x17 \x01(\x04R\x0eappendOnlyFrom\x12%\n" +
-	"\x0ekafka_settings\x18\x1a \x01(\tR\rkafkaSettings\x12!\n" +
+	"\x0ekafka_settings\x18\x1a \x01(\tR\rkafkaSettings\x12%\n" +
+	"\x0edeleted_queues\x182 \x01(\tR\rdeletedQueues\x12!\n" +
 	"\flargest_part\x18\x1b \x01(\rR\vlargestPart\x12'\n" +
 	"\x0fdoubtful_before\x18\x1c \x01(\x04R\x0edoubtfulBefore\x12%\n" +
 	"\x0erevived_before\x18\x1d \x01(\x04R\rrevivedBefore\x12)\n" +

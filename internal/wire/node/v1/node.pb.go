@@ -1937,6 +1937,8 @@ type BackupTopic struct {
 	AppendOnlyFrom uint64 `protobuf:"varint,15,opt,name=append_only_from,json=appendOnlyFrom,proto3" json:"append_only_from,omitempty"`
 	// The settings that Kafka's clients have given, as lines of name=value.
 	KafkaSettings string `protobuf:"bytes,18,opt,name=kafka_settings,json=kafkaSettings,proto3" json:"kafka_settings,omitempty"`
+	// The names of the queues that were deleted, separated by spaces.
+	DeletedQueues string `protobuf:"bytes,40,opt,name=deleted_queues,json=deletedQueues,proto3" json:"deleted_queues,omitempty"`
 	// With partitions: a record below this offset may not be the newest of its key in the whole topic.
 	DoubtfulBefore uint64 `protobuf:"varint,19,opt,name=doubtful_before,json=doubtfulBefore,proto3" json:"doubtful_before,omitempty"`
 	// No batch of the backup is larger, in bytes. 0: none exceeds 1 MiB.
@@ -2062,6 +2064,13 @@ func (x *BackupTopic) GetAppendOnlyFrom() uint64 {
 func (x *BackupTopic) GetKafkaSettings() string {
 	if x != nil {
 		return x.KafkaSettings
+	}
+	return ""
+}
+
+func (x *BackupTopic) GetDeletedQueues() string {
+	if x != nil {
+		return x.DeletedQueues
 	}
 	return ""
 }
@@ -5393,7 +5402,7 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"partitions\x18\a \x01(\rR\n" +
 	"partitions\x120\n" +
 	"\x14compaction_lag_nanos\x18\b \x01(\x03R\x12compactionLagNanos\x12 \n" +
-	"\vcompression\x18\t \x01(\rR\vcompression\"\x9f\a\n" +
+	"\vcompression\x18\t \x01(\rR\vcompression\"\xc6\a\n" +
 	"\vBackupTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x14\n" +
@@ -5404,7 +5413,8 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\ahorizon\x18\f \x01(\x04R\ahorizon\x12\x18\n" +
 	"\athrough\x18\r \x01(\x04R\athrough\x12(\n" +
 	"\x10append_only_from\x18\x0f \x01(\x04R\x0eappendOnlyFrom\x12%\n" +
-	"\x0ekafka_settings\x18\x12 \x01(\tR\rkafkaSettings\x12'\n" +
+	"\x0ekafka_settings\x18\x12 \x01(\tR\rkafkaSettings\x12%\n" +
+	"\x0edeleted_queues\x18( \x01(\tR\rdeletedQueues\x12'\n" +
 	"\x0fdoubtful_before\x18\x13 \x01(\x04R\x0edoubtfulBefore\x12!\n" +
 	"\flargest_part\x18\x14 \x01(\rR\vlargestPart\x12/\n" +
 	"\x14ends_with_erased_key\x18\x15 \x01(\bR\x11endsWithErasedKey\x12%\n" +

@@ -3,7 +3,8 @@
 //
 // A cursor is the committed offset of a program that handles records in order. A queue
 // shares the records of a topic among workers. The first use creates either at the
-// topic's lowest offset, and deleting the topic deletes it. Both deliver at-least-once.
+// topic's lowest offset, and deleting the topic deletes it. Only SetQueue creates a queue that
+// was deleted. Both deliver at-least-once.
 //
 // Each partition of a topic has its own cursors and queues. A call with the topic's bare name
 // covers all of them. If it has an offset or a key, it gets PARTITIONED.
@@ -670,14 +671,14 @@ type QueueSettings struct {
 	// The queue delivers no records, but still accepts acknowledgements.
 	Paused *bool `protobuf:"varint,5,opt,name=paused,proto3,oneof" json:"paused,omitempty"`
 	// The delay after a job's first failure, unless its worker names one. It doubles with each
-	// further failure. 0, the default, retries at once.
+	// further failure. With 0, the default, the delays are 4 s, 40 s, 400 s, and then an hour.
 	BackoffMs *uint64 `protobuf:"varint,6,opt,name=backoff_ms,json=backoffMs,proto3,oneof" json:"backoff_ms,omitempty"`
 	// The longest such delay, at most 366 days. 0 means 1 hour, or backoff_ms if that is longer.
 	MaxBackoffMs *uint64 `protobuf:"varint,7,opt,name=max_backoff_ms,json=maxBackoffMs,proto3,oneof" json:"max_backoff_ms,omitempty"`
 	// With by_key: how many jobs may wait for their keys before the queue stops reading ahead.
 	// 0 means 250,000.
 	MaxBlocked *uint32 `protobuf:"varint,8,opt,name=max_blocked,json=maxBlocked,proto3,oneof" json:"max_blocked,omitempty"`
-	// How long a dead job can be listed and redriven in place, at most 366 days. 0 means 30 days.
+	// How long a dead job can be listed and redriven, at most 366 days. 0 means 30 days.
 	DeadAgeMs *uint64 `protobuf:"varint,9,opt,name=dead_age_ms,json=deadAgeMs,proto3,oneof" json:"dead_age_ms,omitempty"`
 	// How many leases may begin in each rate_period_ms, at most 1,000,000,000. 0, the default, is no limit.
 	RateLimit *uint32 `protobuf:"varint,10,opt,name=rate_limit,json=rateLimit,proto3,oneof" json:"rate_limit,omitempty"`
@@ -858,7 +859,7 @@ type Queue struct {
 	Waiting uint32 `protobuf:"varint,8,opt,name=waiting,proto3" json:"waiting,omitempty"`
 	// How many records ever became dead letters.
 	Dead uint64 `protobuf:"varint,9,opt,name=dead,proto3" json:"dead,omitempty"`
-	// How many unfinished records retention has deleted.
+	// How many unfinished jobs have lost their records to retention, a trim, an erasure or compaction.
 	Skipped uint64 `protobuf:"varint,10,opt,name=skipped,proto3" json:"skipped,omitempty"`
 	// The jobs by state.
 	Jobs *JobCounts `protobuf:"bytes,11,opt,name=jobs,proto3" json:"jobs,omitempty"`

@@ -614,7 +614,7 @@ type RetryRequest struct {
 	Receipts []string `protobuf:"bytes,3,rep,name=receipts,proto3" json:"receipts,omitempty"`
 	// The time until the next attempt, at most 366 days. Unset: the queue's backoff.
 	DelayMs *uint64 `protobuf:"varint,4,opt,name=delay_ms,json=delayMs,proto3,oneof" json:"delay_ms,omitempty"`
-	// The delay if delay_ms is unset and the queue has no backoff.
+	// Only nodes of v0.5.0 read it, whose queues have no backoff by default.
 	DefaultDelayMs uint64 `protobuf:"varint,5,opt,name=default_delay_ms,json=defaultDelayMs,proto3" json:"default_delay_ms,omitempty"`
 	// The job keeps the first 128 bytes as its last error, and a dead letter the first 1,024.
 	Reason        string `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`

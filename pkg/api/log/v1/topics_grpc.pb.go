@@ -131,8 +131,8 @@ type TopicsClient interface {
 	SetQueue(ctx context.Context, in *SetQueueRequest, opts ...grpc.CallOption) (*Queue, error)
 	// ListQueues lists queues with their lag.
 	ListQueues(ctx context.Context, in *ListConsumersRequest, opts ...grpc.CallOption) (*ListQueuesResponse, error)
-	// DeleteQueue deletes a queue, but not its dead letters. A worker that keeps receiving
-	// creates the queue again.
+	// DeleteQueue deletes a queue, but not its dead letters. Its workers get
+	// QUEUE_NOT_FOUND until SetQueue creates it again.
 	DeleteQueue(ctx context.Context, in *DeleteQueueRequest, opts ...grpc.CallOption) (*DeleteQueueResponse, error)
 }
 
@@ -480,8 +480,8 @@ type TopicsServer interface {
 	SetQueue(context.Context, *SetQueueRequest) (*Queue, error)
 	// ListQueues lists queues with their lag.
 	ListQueues(context.Context, *ListConsumersRequest) (*ListQueuesResponse, error)
-	// DeleteQueue deletes a queue, but not its dead letters. A worker that keeps receiving
-	// creates the queue again.
+	// DeleteQueue deletes a queue, but not its dead letters. Its workers get
+	// QUEUE_NOT_FOUND until SetQueue creates it again.
 	DeleteQueue(context.Context, *DeleteQueueRequest) (*DeleteQueueResponse, error)
 	mustEmbedUnimplementedTopicsServer()
 }
