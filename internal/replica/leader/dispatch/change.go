@@ -104,6 +104,7 @@ func (c *Change) newEntry(caller Caller, name record.Consumer, topicID uint64) (
 	}
 	change.QueueConfig = record.DefaultQueueConfig().With(c.QueueConfig, c.Fields)
 	change.Fields = c.Fields
+	change.IsByReader = caller.IsReader
 	err := checkSchedule(&change.QueueConfig)
 	return change, err
 }

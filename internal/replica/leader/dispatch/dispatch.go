@@ -51,6 +51,7 @@ type Proposal func(ctx context.Context) ([]machine.Verdict, error)
 type Caller struct {
 	Principal string // each principal has its own worker names, and its own limit on waiting calls
 	Creator   uint64 // as in entry.Batch
+	IsReader  bool   // see entry.ConsumerChange.IsByReader
 }
 
 // Dispatcher serves the consumers of one node. All methods may be called concurrently. They refuse a call with a

@@ -151,6 +151,8 @@ type ConsumerChange struct {
 	Starts []PartitionStart
 	// MustExist keeps a whole Ensure from bringing back a consumer that no partition has any more.
 	MustExist bool
+	// IsByReader says that the caller may neither produce to the queue's topic nor manage it. It needs format 6.
+	IsByReader bool
 }
 
 // PartitionStart is where a new or rewound consumer begins in one partition.
@@ -163,7 +165,7 @@ func (s *PartitionStart) fields(c *row.Codec) {
 
 // InRow returns what a whole change does to one row of its topic.
 func (c *ConsumerChange) InRow(name string) *ConsumerChange {
-	part := &ConsumerChange{Op: c.Op, Progress: c.Progress, Fields: c.Fields, Creator: c.Creator, Time: c.Time}
+	part := &ConsumerChange{Op: c.Op, Progress: c.Progress, Fields: c.Fields, Creator: c.Creator, Time: c.Time, IsByReader: c.IsByReader}
 	if name == c.Topic {
 		return part
 	}

@@ -33,6 +33,11 @@ type Consumer struct {
 	Run        entry.Run
 	// MayRepeat is set while the copy of a queue may lack the done of a copied output. It stays after a promotion.
 	MayRepeat bool
+
+	// From format 6 on, these tell whether a queue yields its jobs before its topic refuses produces.
+	IsOfReader bool          // everyone who has created or configured it may only read the topic
+	LeasedAt   record.Millis // its last lease, or its creation; 0: unknown
+	Unreported uint64        // the jobs that it has yielded since a receive last failed for that
 }
 
 // Frozen returns a copy whose Jobs no longer change. They fit the other fields if the machine has applied nothing since
