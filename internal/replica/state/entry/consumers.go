@@ -129,10 +129,14 @@ const (
 	Rewind                          // puts the consumer at Next, in a new epoch, or creates it there
 	TakeOver                        // gives a cursor a new epoch, for an exclusive stream
 	Remove
-	Restore // gives a queue FirstLetter, and the jobs of Pages
+	Restore     // gives a queue FirstLetter, and the jobs of Pages
+	NoteDeleted // adds a queue to the deleted ones of its topic, for an import; it needs format 6
 )
 
-var consumerOps = [...]string{Ensure: "create", Configure: "set", Rewind: "rewind", TakeOver: "take over", Remove: "delete", Restore: "restore jobs of"}
+var consumerOps = [...]string{
+	Ensure: "create", Configure: "set", Rewind: "rewind", TakeOver: "take over", Remove: "delete", Restore: "restore jobs of",
+	NoteDeleted: "note the deletion of",
+}
 
 // ConsumerChange creates, changes or deletes a cursor or a queue. Its Progress must be valid even if the Op uses only
 // the names of the topic and the consumer.
@@ -187,7 +191,7 @@ func (c *ConsumerChange) hasValidScope() bool {
 	if c.Queue && slices.ContainsFunc(c.Starts, func(s PartitionStart) bool { return s.Clean != 0 }) {
 		return false
 	}
-	return record.BaseTopic(c.Topic) == c.Topic && c.Op != TakeOver && c.Op != Restore
+	return record.BaseTopic(c.Topic) == c.Topic && c.Op != TakeOver && c.Op < Restore
 }
 
 func (c *ConsumerChange) String() string {

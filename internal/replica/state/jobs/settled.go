@@ -190,6 +190,13 @@ func (t *Table) OnlySettled() *Table {
 	return &Table{contents: contents{settled: t.settled.clone()}}
 }
 
+// DropSettled drops all settled letters.
+func (t *Table) DropSettled() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.settled = letterSet{}
+}
+
 // WithoutSettled returns a Clone that format 3 can store.
 func (t *Table) WithoutSettled() *Table {
 	c := t.Clone()

@@ -30,7 +30,9 @@ type Consumer struct {
 	WindowEnd record.Offset
 	// BacklogEnd is the offset below which scheduled jobs may lack their rows.
 	BacklogEnd record.Offset
-	Run        entry.Run
+	// OldHolesEnd is the offset below which a hole may be older than the queue or its rewind. It is 0 before format 6.
+	OldHolesEnd record.Offset
+	Run         entry.Run
 	// MayRepeat is set while the copy of a queue may lack the done of a copied output. It stays after a promotion.
 	MayRepeat bool
 

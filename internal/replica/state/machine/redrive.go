@@ -52,6 +52,7 @@ func (s *topics) settleLetters(c *Consumer, letters ...record.Offset) {
 // renewTable gives a queue a table without jobs, for a generation that begins at c.Next. The dead jobs from there on will run
 // again, which settles their letters. The earlier ones are forgotten, so a redrive appends theirs.
 func (s *topics) renewTable(c *Consumer) {
+	s.noteOldHoles(c)
 	if c.Jobs == nil || s.Format < entry.FormatExtended {
 		c.Jobs = jobs.New(0)
 		return

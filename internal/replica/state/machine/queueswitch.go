@@ -1,0 +1,20 @@
+package machine
+
+import "github.com/logd-io/logd/internal/replica/state/entry"
+
+// switchQueues follows the switch to format 6.
+func (s *topics) switchQueues(result *Result) {
+	for _, name := range s.queues {
+		c := s.consumers.Edit(name)
+		s.noteOldHoles(c)
+		s.noteJobs(c) // it drops the settled letters
+		result.touch(c)
+	}
+}
+
+// noteOldHoles keeps a queue from counting as lost the records whose keys were deleted before it began.
+func (s *topics) noteOldHoles(c *Consumer) {
+	if s.Format >= entry.Format6 {
+		c.OldHolesEnd = s.byName(c.Topic).Keys.TombstoneEnd
+	}
+}
