@@ -6,10 +6,10 @@ type ACL struct {
 	Model string `hcl:"model,optional"`
 	// The casbin policy. Empty: none.
 	Policy string `hcl:"policy,optional"`
-	// Whether cursors and queues belong to principals. "enforce": using or changing one also needs a rule that gives
-	// consume.group on its name, and consume no longer includes Kafka's groups. "warn": nothing more is refused, and the
-	// log and logd status list the rules that "enforce" would need. Empty or "off": a permission on a topic covers all its
-	// cursors and queues. Use the same value on all nodes.
+	// A name that a consume.group rule gives to some principals is always closed to the others. This setting is for the
+	// remaining names of cursors, queues and Kafka's groups. "enforce": each needs such a rule too. "warn": the log and logd
+	// status list the rules that "enforce" would need. Empty or "off": a permission on a topic covers them. Use the same value
+	// on all nodes.
 	ConsumerNames string `hcl:"consumer_names,optional" reload:"yes"`
 }
 

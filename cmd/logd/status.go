@@ -122,7 +122,7 @@ func writeMissingRules(env cli.Env, rules []string) error {
 	if len(rules) == 0 {
 		return nil
 	}
-	_, err := fmt.Fprintf(env.Stdout, "\nWith consumer_names = \"enforce\", calls that this node has served would need these rules:\n%s\n", strings.Join(rules, "\n"))
+	_, err := fmt.Fprintf(env.Stdout, "\nCalls that this node has served lack these rules for the names of their cursors, queues and groups:\n%s\n", strings.Join(rules, "\n"))
 	return err
 }
 

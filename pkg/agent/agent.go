@@ -34,6 +34,7 @@ import (
 	"github.com/logd-io/logd/internal/process/reload"
 	"github.com/logd-io/logd/internal/process/telemetry"
 	"github.com/logd-io/logd/internal/replica"
+	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/store/bucket"
 	"github.com/logd-io/logd/internal/replica/store/datadir"
 	"github.com/logd-io/logd/pkg/tlsconf"
@@ -212,6 +213,8 @@ func (a *Agent) openACL() (err error) {
 		Registerer: a.deps.Registry,
 
 		ConsumerNames: authz.ConsumerNames(a.cfg.ACL.ConsumerNames),
+		// Nodes of format 5 must decide alike, and an operator needs time to add rules.
+		ClaimsDue: func() bool { return a.replica.Topics().Format() >= entry.Format6 },
 	})
 	if err != nil {
 		return fmt.Errorf("acl: %w", err)

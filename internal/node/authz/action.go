@@ -26,7 +26,7 @@ const (
 	ImpersonateAs // Impersonate, for only the principals that the rule names
 	Manage        // through a proxy: create, configure and delete topics, and back them up
 
-	Group // a part of Consume: use the Kafka group of that name, and see ConsumerNames. It is no permission on a topic
+	Group // a part of Consume: use the Kafka group of that name, and see claims.go. It is no permission on a topic
 
 	Transaction // a part of Produce: use the Kafka transactional id of that name. It is no permission on a topic either
 )

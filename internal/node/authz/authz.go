@@ -33,6 +33,8 @@ type Authorizer struct {
 	logger  hclog.Logger
 	metrics *metrics
 
+	claimsDue func() bool // see Options
+
 	// current is the version of the rules that is in force. Every call loads it once. It is immutable,
 	// except for its cached decisions and its missing rules, so a reload is a single Swap.
 	current atomic.Pointer[version]
@@ -41,6 +43,8 @@ type Authorizer struct {
 	loaded sources    // the files of the current version; guarded by mu
 	seen   sources    // the files at the last check; guarded by mu
 	failed *sources   // the files that did not load and were reported; guarded by mu, nil if there are none
+
+	wereClaimsDue bool // at the last check; guarded by mu
 }
 
 // version is a set of rules that is in force between two reloads.
@@ -48,8 +52,13 @@ type version struct {
 	policy     *policy       // nil: only roles decide
 	names      ConsumerNames // has no effect without a policy
 	bans       bans
-	missing    missingRules  // filled under NamesWarn
+	missing    missingRules  // see nameReported
 	superseded chan struct{} // closed after the next version is in force
+}
+
+// successor returns a version that has the rules of v.
+func (v *version) successor() *version {
+	return &version{policy: v.policy, names: v.names, bans: v.bans, superseded: make(chan struct{})}
 }
 
 // ByRole returns an Authorizer that decides only by the role in the certificate.
@@ -160,7 +169,7 @@ func (g Grant) Can(topic string, actions ...Action) bool {
 		return false
 	}
 	v := g.authorizer.current.Load()
-	if isGroups(actions) && v.names == NamesEnforce && v.lacksName(Grant{caller: g.caller, needs: setOf(Group), name: topic}) {
+	if isGroups(actions) && g.authorizer.judgeName(v, Grant{caller: g.caller, method: g.method, needs: setOf(Group), name: topic}) == nameRefused {
 		return false
 	}
 	return (!g.caller.Proxied || v.canActAs(g.caller)) && v.canAny(g.caller, objectOf(topic, actions), actions)

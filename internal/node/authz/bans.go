@@ -29,7 +29,7 @@ func (a *Authorizer) changeBans(change func(*bans)) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	old := a.current.Load()
-	next := &version{policy: old.policy, names: old.names, bans: old.bans, superseded: make(chan struct{})}
+	next := old.successor()
 	change(&next.bans)
 	if next.bans.revoked == old.bans.revoked && slices.Equal(next.bans.protected, old.bans.protected) {
 		return

@@ -28,7 +28,7 @@ const (
 	notAProxy                       // the caller names a principal but is not a proxy
 	noPrincipal                     // a proxy has not named the principal
 	proxyMayNotManage               // the principal has Manage, but its proxy does not
-	foreignName                     // under NamesEnforce, no rule gives the name of the cursor, queue or group to the principal
+	foreignName                     // no rule gives the name of the cursor, queue or group to the principal
 	isRevoked                       // revoked_file names the principal
 )
 
@@ -61,6 +61,8 @@ func (e *DeniedError) Error() string {
 	}
 	what := e.Action.String()
 	switch {
+	case e.reason == foreignName && e.version.names != NamesEnforce:
+		what = fmt.Sprintf("use a cursor, queue or group named %.300q, since the policy gives that name to others", e.object)
 	case e.reason == foreignName:
 		what = fmt.Sprintf("use a cursor, queue or group named %.300q, since consumer_names is %q", e.object, NamesEnforce)
 	case e.Topic == "", e.Action == Impersonate:

@@ -130,11 +130,15 @@ func (f Files) compileRules(src sources) (p *policy, err error) {
 		errPath = f.Model
 	}
 	digest := digestOf(m) // newPolicy adds to the model
+	subjects := subjectsOf(m)
 	managers := managersModel(m)
 	owners := spelledModel(m, Group)
 	p, err = f.newPolicy(m)
 	if err == nil && managers != nil {
 		p.managers, err = f.newPolicy(managers)
+	}
+	if err == nil && owners != nil {
+		p.claims, err = f.compileClaims(owners, subjects)
 	}
 	if err == nil && owners != nil {
 		p.owners, err = f.newPolicy(owners)
@@ -144,6 +148,7 @@ func (f Files) compileRules(src sources) (p *policy, err error) {
 		return nil, &FileError{Path: errPath, Err: errors.New(first)}
 	}
 	p.digest = digest
+	p.subjects = subjects
 	return p, nil
 }
 
@@ -160,7 +165,7 @@ func (f Files) newPolicy(m model.Model) (*policy, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &policy{enforcer: e, cache: make(map[query]bool), onError: func(error) {}}
+	p := &policy{enforcer: e, onError: func(error) {}}
 	p.canDeny = canDeny(m)
 	p.anyMatcher = anyTopicMatcher(m)
 	p.parts = namedParts(m)

@@ -17,7 +17,7 @@ const maxMissing = 1000
 // unlistedLines limits the log lines about rules beyond maxMissing, which each call would otherwise repeat.
 var unlistedLines = loglimit.Rule{Period: time.Minute, Burst: 20, PerSource: 5}
 
-// missingRules are the rules that calls under NamesWarn have lacked.
+// missingRules are the rules that allowed calls have lacked for their names.
 type missingRules struct {
 	mu       sync.RWMutex
 	calls    map[query]Grant // the first call that lacked each rule; guarded by mu
@@ -59,25 +59,26 @@ func (m *missingRules) all() map[query]Grant {
 func (a *Authorizer) reportMissing(g Grant) {
 	rule := query{g.caller.principal(), g.name, Group}
 	if g.version.missing.add(rule, g) {
-		a.logger.Warn(`a rule is missing; consumer_names = "enforce" would refuse this call`, "rule", g.version.policy.lineFor(rule), "method", g.method)
+		cause := `consumer_names = "enforce" would refuse this call`
+		if g.version.policy.touchesClaim(g) {
+			cause = "the policy gives this name to others, so this call is refused after logd operator upgrade"
+		}
+		a.logger.Warn("a rule is missing; "+cause, "rule", g.version.policy.lineFor(rule), "method", g.method)
 	}
 }
 
 // inheritMissing takes over the rules that v still lacks. A client that calls only once a night would otherwise drop off
 // the list with every change of the policy.
-func (v *version) inheritMissing(old *version) {
-	if v.names != NamesWarn {
-		return
-	}
-	for rule, g := range old.missing.all() {
-		if v.lacksName(g) {
+func (a *Authorizer) inheritMissing(v *version) {
+	for rule, g := range a.current.Load().missing.all() {
+		if a.judgeName(v, g) == nameReported {
 			v.missing.add(rule, g)
 		}
 	}
 }
 
-// MissingRules returns the sorted lines that the policy needs before NamesEnforce allows the calls that this process has seen
-// under NamesWarn. It returns at most 1,000.
+// MissingRules returns the sorted lines that the policy lacks for calls that this process has allowed under NamesWarn, or
+// before claims were due. It returns at most 1,000.
 func (a *Authorizer) MissingRules() (lines []string) {
 	v := a.current.Load()
 	for rule := range v.missing.all() {

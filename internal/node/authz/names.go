@@ -11,17 +11,17 @@ import (
 // A Kafka group keeps its offsets in cursors of the same name. So cursors, queues and groups share one set of names, over
 // all topics, and one action, Group, gives a name to a principal.
 
-// ConsumerNames says whether the names of cursors, queues and Kafka's groups belong to principals. The empty value is
+// ConsumerNames says whether a principal also needs a rule for the names that nobody claims (claims.go). The empty value is
 // NamesOff.
 type ConsumerNames string
 
 // The values of ConsumerNames, as in the configuration.
 const (
-	// NamesOff lets a permission on a topic cover all its cursors and queues.
+	// NamesOff lets a permission on a topic cover its cursors and queues with such names.
 	NamesOff ConsumerNames = "off"
 	// NamesWarn decides like NamesOff, and reports the rules that NamesEnforce would need.
 	NamesWarn ConsumerNames = "warn"
-	// NamesEnforce also requires a rule that spells out Group for the name. Consume does not stand in for that rule, because
+	// NamesEnforce requires a rule that spells out Group for every name. Consume does not stand in for that rule, because
 	// "consume" on the topics orders* would then give away the names orders*, and on * all names.
 	NamesEnforce ConsumerNames = "enforce"
 )
@@ -50,10 +50,9 @@ func nameInRules(c record.Consumer) string {
 // isGroups returns whether the actions are about a Kafka group in place of a topic.
 func isGroups(actions []Action) bool { return slices.Equal(actions, usesGroups) }
 
-// lacksName returns whether NamesEnforce refuses a call that the other rules allow. Under NamesOff it is always false.
+// lacksName returns whether NamesEnforce refuses a call that the other rules allow.
 func (v *version) lacksName(g Grant) bool {
-	isChecked := v.policy != nil && (v.names == NamesWarn || v.names == NamesEnforce)
-	return isChecked && g.name != "" && !v.ownsName(g.caller, g.name) && !v.isExempt(g)
+	return v.policy != nil && g.name != "" && !v.ownsName(g.caller, g.name) && !v.isExempt(g)
 }
 
 // ownsName returns whether a rule spells out Group for the principal and the name, and none denies it.
@@ -73,15 +72,43 @@ func (v *version) isExempt(g Grant) bool {
 	return v.canAny(g.caller, g.topic, operates)
 }
 
-// checkName refuses a call that lacks the rule for its name, or under NamesWarn reports that rule.
+// nameVerdict is the decision about the name that a call uses.
+type nameVerdict uint8
+
+const (
+	nameAllowed  nameVerdict = iota
+	nameReported             // the call is allowed, but lacks a rule that it will need
+	nameRefused
+)
+
+// judgeName decides by v about the name of a call that the other rules allow.
+func (a *Authorizer) judgeName(v *version, g Grant) nameVerdict {
+	needsEveryName := v.names == NamesWarn || v.names == NamesEnforce
+	isChecked := needsEveryName || v.policy != nil && v.policy.claims != nil
+	if !isChecked || !v.lacksName(g) {
+		return nameAllowed
+	}
+	if v.names == NamesEnforce {
+		return nameRefused
+	}
+	isClaimed := v.policy.touchesClaim(g)
+	switch {
+	case isClaimed && a.areClaimsDue():
+		return nameRefused
+	case isClaimed, v.names == NamesWarn:
+		return nameReported
+	}
+	return nameAllowed
+}
+
+// checkName refuses a call that lacks the rule for its name, or reports that rule.
 func (a *Authorizer) checkName(g Grant) *DeniedError {
-	v := g.version
-	if !v.lacksName(g) {
-		return nil
-	}
-	if v.names == NamesWarn {
+	verdict := a.judgeName(g.version, g)
+	if verdict == nameReported {
 		a.reportMissing(g)
+	}
+	if verdict != nameRefused {
 		return nil
 	}
-	return &DeniedError{Caller: g.caller, Method: g.method, Action: Group, Topic: g.topic, reason: foreignName, object: g.name, version: v}
+	return &DeniedError{Caller: g.caller, Method: g.method, Action: Group, Topic: g.topic, reason: foreignName, object: g.name, version: g.version}
 }

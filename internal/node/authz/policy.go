@@ -26,14 +26,15 @@ type policy struct {
 	anyMatcher string      // decides about anyTopic
 	parts      actionSet   // the parts of Consume that the files name; Consume decides about the others
 
-	takesPlainRules bool    // the rules that a refusal suggests work under the model
-	hasNarrowRules  bool    // some rule is for ImpersonateAs
-	managers        *policy // has only the rules that spell out Manage; nil: there are none
-	owners          *policy // has only the rules that spell out Group; nil: there are none
-	digest          string  // of the model and the rules
+	takesPlainRules bool     // the rules that a refusal suggests work under the model
+	hasNarrowRules  bool     // some rule is for ImpersonateAs
+	managers        *policy  // has only the rules that spell out Manage; nil: there are none
+	owners          *policy  // has only the rules that spell out Group; nil: there are none
+	claims          *claims  // nil: there are none
+	subjects        []string // see subjectsOf
+	digest          string   // of the model and the rules
 
-	mu    sync.RWMutex
-	cache map[query]bool // guarded by mu; at most maxCached
+	decisions
 
 	// enforcerMu serializes calls to Casbin, so that many streams with the same query cause one call.
 	enforcerMu sync.Mutex
@@ -66,9 +67,6 @@ func (p *policy) decideCached(q query) bool {
 		ok = false
 		p.onError(err)
 	}
-	// A string may be part of a larger one, which the cache would keep in memory.
-	q.principal = strings.Clone(q.principal)
-	q.object = strings.Clone(q.object)
 	p.cachePut(q, ok)
 	return ok
 }
@@ -114,21 +112,31 @@ func (p *policy) enforce(q query) (ok, denied bool, err error) {
 	return one || all && len(rule) == 0, !one && len(rule) > 0, err
 }
 
-func (p *policy) cacheGet(q query) (ok, known bool) {
-	p.mu.RLock()
-	defer p.mu.RUnlock()
-	ok, known = p.cache[q]
+// decisions is a cache. The zero value is empty.
+type decisions struct {
+	mu    sync.RWMutex
+	cache map[query]bool // guarded by mu; at most maxCached
+}
+
+func (d *decisions) cacheGet(q query) (ok, known bool) {
+	d.mu.RLock()
+	defer d.mu.RUnlock()
+	ok, known = d.cache[q]
 	return ok, known
 }
 
-func (p *policy) cachePut(q query, ok bool) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if len(p.cache) >= maxCached {
-		for old := range p.cache { // evict an arbitrary entry; the policy can decide it again
-			delete(p.cache, old)
+func (d *decisions) cachePut(q query, ok bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.cache == nil {
+		d.cache = make(map[query]bool)
+	}
+	if len(d.cache) >= maxCached {
+		for old := range d.cache { // evict an arbitrary entry; the policy can decide it again
+			delete(d.cache, old)
 			break
 		}
 	}
-	p.cache[q] = ok
+	// A string may be part of a larger one, which the cache would keep in memory.
+	d.cache[query{strings.Clone(q.principal), strings.Clone(q.object), q.action}] = ok
 }

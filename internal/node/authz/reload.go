@@ -19,6 +19,8 @@ type Options struct {
 	Registerer prometheus.Registerer // nil: no metrics
 
 	ConsumerNames ConsumerNames // needs a policy
+	// ClaimsDue returns whether claimed names are protected yet. It must not block. nil: they are.
+	ClaimsDue func() bool
 }
 
 // Open reads the files and returns an Authorizer that applies them.
@@ -26,7 +28,7 @@ func Open(o Options) (*Authorizer, error) {
 	if o.Logger == nil {
 		o.Logger = hclog.NewNullLogger()
 	}
-	a := &Authorizer{files: o.Files, logger: o.Logger, metrics: newMetrics(o.Registerer)}
+	a := &Authorizer{files: o.Files, logger: o.Logger, metrics: newMetrics(o.Registerer), claimsDue: o.ClaimsDue, wereClaimsDue: o.ClaimsDue == nil}
 	first := &version{names: o.ConsumerNames, superseded: make(chan struct{})}
 	if o.Files.Policy == "" {
 		a.logger.Warn("there is no acl block: every certificate of role client may produce and consume, every one of role admin may do everything")
@@ -88,6 +90,7 @@ func (a *Authorizer) Run(ctx context.Context) error {
 		select {
 		case <-tick.C:
 			a.poll()
+			a.renewOnceClaimsAreDue()
 		case <-ctx.Done():
 			return nil
 		}
@@ -190,7 +193,7 @@ func (a *Authorizer) activate(src sources, p *policy, names ConsumerNames) {
 
 // supersede puts a version in force. mu is held.
 func (a *Authorizer) supersede(next *version) {
-	next.inheritMissing(a.current.Load())
+	a.inheritMissing(next)
 	// Put the new rules in force first, and then close the channel. A stream that sees it closed
 	// will find the new rules.
 	old := a.current.Swap(next)

@@ -5,11 +5,12 @@ import (
 	"strings"
 
 	"github.com/logd-io/logd/internal/node/authz"
+	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
 // PermitConsumer is Permit for a call that uses or changes a cursor or a queue. It also checks the consumer's name, and the
-// caller's permission on that name (see authz.ConsumerNames).
+// caller's permission on that name (see authz.Authorizer.CheckConsumer).
 func (c Caller) PermitConsumer(name record.Consumer, actions ...authz.Action) (Caller, error) {
 	stored := name
 	stored.Topic, _ = record.ResolveTopic(name.Topic)
@@ -40,4 +41,25 @@ func (g *Guard) unhashedName(c record.Consumer) string {
 		}
 	}
 	return c.Name
+}
+
+// RefusedByClaims returns a line for each cursor, queue and group that a principal loses once claimed names are protected, with
+// the rule that prevents it. It goes by the creators of the stored ones, and by the calls that this node has served.
+func (c Caller) RefusedByClaims() []string {
+	g := c.guard
+	names := map[uint64]string{} // the state has only the hash of a creator
+	for _, name := range g.authz.Subjects() {
+		names[hashNames(name)] = name
+	}
+	var uses []authz.Use
+	for _, consumer := range g.catalog.Consumers.List() {
+		if consumer.Creator == 0 { // an administrator
+			continue
+		}
+		if noted := g.catalog.CreatorName(consumer.Creator); hashNames(noted) == consumer.Creator {
+			names[consumer.Creator] = noted
+		}
+		uses = append(uses, authz.Use{Consumer: consumer.Consumer, IsGroup: catalog.IsCommit(consumer), Principal: names[consumer.Creator]})
+	}
+	return g.authz.RefusedByClaims(uses)
 }
