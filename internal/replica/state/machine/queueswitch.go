@@ -2,8 +2,11 @@ package machine
 
 import "github.com/logd-io/logd/internal/replica/state/entry"
 
-// switchQueues follows the switch to format 6.
+// switchQueues follows a rise of the format.
 func (s *topics) switchQueues(result *Result) {
+	if s.Format != entry.Format6 {
+		return
+	}
 	for _, name := range s.queues {
 		c := s.consumers.Edit(name)
 		s.noteOldHoles(c)
