@@ -68,6 +68,8 @@ func (c Control) NeededFormat() int {
 	switch {
 	case c.CutChecks() != nil, c.Erase != nil && (c.Erase.Time != 0 || c.Erase.Searched != ""):
 		return Format5
+	case c.Consumer != nil && c.Consumer.Op == NoteDeleted:
+		return Format6
 	case c.Topic != nil:
 		return c.Topic.neededFormat()
 	case c.Consumer != nil:
@@ -118,6 +120,9 @@ func (h *Batch) NeededFormat() int {
 }
 
 func markFormat(m *record.Mark) int {
+	if m.Action == record.Cancel && m.Expired && m.End != 0 { // older formats would count one lost job for the whole range
+		return Format6
+	}
 	return max(needIf(FormatExtended, isTick(m)), consumerNameFormat(m.Consumer))
 }
 

@@ -87,6 +87,7 @@ var topicSchema = &table.Schema[uint64, Topic]{
 		row.Int(c, 15, &t.AppendOnlyFrom)
 		c.String(16, (*string)(&t.KafkaSettings))
 		row.Int(c, 17, &t.LargestPart)
+		c.String(30, (*string)(&t.DeletedQueues))
 		row.Message(c, 18, &t.Transactions, (*PartitionTransactions).fields)
 	},
 }
@@ -127,6 +128,7 @@ var consumerSchema = &table.Schema[record.Consumer, Consumer]{
 		row.Int(c, 13, &k.LeasedUntil)
 		row.Int(c, 14, &k.WindowEnd)
 		row.Int(c, 15, &k.BacklogEnd)
+		row.Int(c, 16, &k.OldHolesEnd)
 		row.Message(c, 20, &k.Run, (*entry.Run).Fields)
 		c.Bool(21, &k.MayRepeat)
 	},

@@ -41,6 +41,8 @@ type Topic struct {
 	KafkaSettings  record.KafkaSettings // only partition 0 has them
 	// LargestPart is the size of the largest part that it ever got, if that is above 1 MiB. Readers reserve memory by it.
 	LargestPart uint32
+	// DeletedQueues has the queues that no worker may create again. Only partition 0 has them, from format 6 on.
+	DeletedQueues record.QueueNames
 
 	Transactions PartitionTransactions
 
