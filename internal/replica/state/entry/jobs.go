@@ -134,7 +134,7 @@ func (c *ConsumerChange) fields(codec *row.Codec) {
 func decodeConsumerRow(body []byte) (Control, error) {
 	c := new(ConsumerChange)
 	err := row.Read(body, c, (*ConsumerChange).fields)
-	fitsLayout := c.Op != 0 && c.Op <= Restore && c.NeedsTables()
+	fitsLayout := c.Op != 0 && c.Op <= NoteDeleted && c.NeedsTables()
 	if err != nil || !fitsLayout || c.Check() != nil {
 		return Control{}, fmt.Errorf("%w: change of a cursor or a queue", ErrMalformed)
 	}

@@ -57,6 +57,7 @@ func (m *Machine) setLimits(format int, limits entry.Limits, result *Result) {
 	if format > s.Format {
 		s.Format = format
 		s.Changes++
+		s.switchQueues(result)
 	}
 	if format == s.Format {
 		s.Limits = limits
