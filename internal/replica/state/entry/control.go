@@ -31,6 +31,7 @@ type Control struct {
 	Keep       *Keep
 	Bucket     *manifest.Bucket
 	KeptNulls  *KeptNulls
+	Jump       *Jump
 
 	Group         *GroupChange
 	GroupDeletion *GroupDeletion
@@ -86,6 +87,8 @@ func (c Control) String() string {
 		return c.Keep.String()
 	case c.KeptNulls != nil:
 		return fmt.Sprintf("keep the null values of topic %s below offset %d", c.KeptNulls.Topic, c.KeptNulls.End)
+	case c.Jump != nil:
+		return c.Jump.String()
 	case c.Bucket != nil:
 		return c.Bucket.String()
 	case c.Swap != nil:
@@ -178,6 +181,8 @@ func DecodeControl(payload []byte) (Control, error) {
 		return decodeKeep(body)
 	case controlKeptNulls:
 		return decodeKeptNulls(body)
+	case controlJump:
+		return decodeJump(body)
 	case controlCuts:
 		return decodeCuts(body)
 	case controlTick:

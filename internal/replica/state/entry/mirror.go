@@ -127,6 +127,7 @@ type Binding struct {
 	KafkaSettings  record.KafkaSettings // in the source
 
 	Tombstones SourceTombstones // from format 5 on
+	Gaps       record.Gaps      // in the source; from format 6 on
 }
 
 // SourceKeys has the offsets of the source's manifest.Compaction that a copy needs. A zero changes nothing.
@@ -157,6 +158,8 @@ type MirrorChange struct {
 	Consumers []CopiedConsumer
 
 	Restore RestoreChange // from format 5 on
+	// JumpTo is for Promote, from format 6 on: the record.JumpTarget for the copies whose true end is unknown; 0: they leave no gap.
+	JumpTo record.Offset
 }
 
 var restoreOps = [...]string{Follow: "begin", Clear: "delete a topic for", Promote: "finish", Abort: "abort"}
@@ -176,7 +179,7 @@ func (c *MirrorChange) Check() error {
 	errs := []error{identity.CheckCluster(c.Peer), c.Patterns.Check(), c.checkRestore()}
 	for _, b := range c.Bindings {
 		errs = append(errs, (&TopicChange{Op: Start, Name: b.Name, Config: b.Config, KafkaSettings: b.KafkaSettings, First: max(b.First, b.Lowest)}).Check())
-		if b.SourceID == 0 {
+		if b.SourceID == 0 || len(b.Gaps) > MaxGaps || b.Gaps.Check(record.MaxGapEnd) != nil {
 			return ErrMalformed
 		}
 	}
@@ -185,7 +188,7 @@ func (c *MirrorChange) Check() error {
 	}
 	// The decoder refuses longer lists, so the committed entry would stop every node.
 	isTooLong := c.NeedsTables() && max(len(c.Bindings), len(c.Consumers)) > MaxCopiedConsumers
-	if c.Op < Follow || c.Op > LastMirrorOp || isTooLong {
+	if c.Op < Follow || c.Op > LastMirrorOp || isTooLong || c.JumpTo > record.MaxGapEnd {
 		return ErrMalformed
 	}
 	return errors.Join(errs...)

@@ -83,7 +83,7 @@ func (k *CopiedConsumer) check() error {
 
 // NeedsTables reports whether only format 3 has such a change.
 func (c *MirrorChange) NeedsTables() bool {
-	return c.Op >= Sync || c.Restore.IsSet || slices.ContainsFunc(c.Bindings, func(b Binding) bool {
+	return c.Op >= Sync || c.Restore.IsSet || c.gapFormat() != 0 || slices.ContainsFunc(c.Bindings, func(b Binding) bool {
 		hasKeys := b.Keys != SourceKeys{} || b.Tombstones != SourceTombstones{}
 		return b.Lowest != 0 || b.KafkaSettings != "" || hasKeys || b.Config != LegacyTopicConfig(b.Config)
 	})
@@ -110,6 +110,7 @@ func (b *Binding) fields(c *row.Codec) {
 	row.Int(c, 18, &b.Tombstones.ErasedEnd)
 	row.Int(c, 19, &b.Keys.RevivedBefore)
 	row.Int(c, 20, &b.Tombstones.KeptNullsEnd)
+	row.List(c, 30, &b.Gaps, MaxGaps, GapFields)
 }
 
 func (c *MirrorChange) fields(codec *row.Codec) {
@@ -118,9 +119,10 @@ func (c *MirrorChange) fields(codec *row.Codec) {
 	row.List(codec, 3, &c.Consumers, MaxCopiedConsumers, (*CopiedConsumer).fields)
 	row.List(codec, 4, &c.Bindings, MaxCopiedConsumers, (*Binding).fields)
 	row.Message(codec, 5, &c.Restore, (*RestoreChange).fields)
-	if c.Restore.IsSet { // no other change in this layout has the following
+	if c.Op < Bind { // the changes of a link
 		row.Int(codec, 6, &c.NextID)
 		row.List(codec, 7, &c.Patterns, MaxPatterns, func(p *string, c *row.Codec) { c.String(1, p) })
+		row.Int(codec, 8, &c.JumpTo)
 	}
 }
 

@@ -35,6 +35,8 @@ type RestoreChange struct {
 	Time int64
 	// TopicID is for Clear.
 	TopicID uint64
+	// IsOwn is for Promote, from format 6 on: the source is this cluster's topic of that name, so its ids mean the same here.
+	IsOwn bool
 }
 
 func (r *RestoreChange) fields(c *row.Codec) {
@@ -42,6 +44,7 @@ func (r *RestoreChange) fields(c *row.Codec) {
 	row.Int(c, 2, &r.LastErasure)
 	row.Int(c, 3, &r.Time)
 	row.Int(c, 4, &r.TopicID)
+	c.Bool(5, &r.IsOwn)
 }
 
 // DeletesTopics reports whether c is a Clear or an Abort.
