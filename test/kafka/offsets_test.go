@@ -238,6 +238,8 @@ func offsetsPermitted(t *testing.T, c *cluster) {
 	require.NoError(t, err)
 	k.are(kerr.TopicAuthorizationFailed, k.commit(0, "", 0))
 	require.Equal(t, []string{"0=4"}, k.fetch())
+	k.are(nil, append(k.commit(5, "", 0), k.commit(2, "", 0)...)) // the group goes on from where an operator has put it
+	require.Equal(t, []string{"0=2"}, k.fetch())
 	k.group = "billing"
 	k.are(kerr.GroupAuthorizationFailed, slices.Concat(k.commit(1, "", 0), k.deleteOffset(0), k.deleteGroup()))
 	require.Equal(t, []string{"0=-1 GROUP_AUTHORIZATION_FAILED"}, k.fetch(0))

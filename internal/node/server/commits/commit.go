@@ -64,7 +64,7 @@ func (c *groupCall) prepare(req *nodev1.CommitOffsetsRequest) (commit entry.Grou
 	commit = entry.GroupCommit{Group: c.name, Generation: int64(req.GetGeneration()), Member: string(req.GetMemberId()), InstanceID: string(req.GetInstanceId())}
 	commit.Creator = c.by.GroupCreator()
 	var topic string
-	var mayAdopt bool
+	var isManager bool
 	for i, p := range req.GetOffsets() {
 		row, err := c.permittedRow(p, authz.Commit)
 		if err != nil {
@@ -73,10 +73,11 @@ func (c *groupCall) prepare(req *nodev1.CommitOffsetsRequest) (commit entry.Grou
 		}
 		if topic != string(p.GetTopic()) {
 			topic = string(p.GetTopic())
-			mayAdopt = c.by.Grant.Can(topic, authz.ManageConsumers)
+			isManager = c.by.Grant.Can(topic, authz.ManageConsumers)
 		}
-		o := entry.GroupOffset{Topic: row, Offset: p.GetOffset(), Metadata: string(p.GetMetadata()), MayAdopt: mayAdopt}
 		cursor := c.Catalog.Consumers.Cursor(row, c.name)
+		o := entry.GroupOffset{Topic: row, Offset: p.GetOffset(), Metadata: string(p.GetMetadata())}
+		o.MayAdopt = isManager || continues(cursor, o.Offset)
 		o.FreeEpoch, err = c.freeEpoch(cursor)
 		if err != nil {
 			return commit, nil, err
@@ -86,6 +87,12 @@ func (c *groupCall) prepare(req *nodev1.CommitOffsetsRequest) (commit entry.Grou
 	}
 	c.auditRewinds(commit.Offsets)
 	return commit, indexes, nil
+}
+
+// continues reports whether a commit goes on from where a native call has put a cursor, which may be nil. That needs no more
+// than a native commit does. Once the group has moved the cursor, it may also go back, as with its own.
+func continues(cursor *machine.Consumer, offset int64) bool {
+	return cursor != nil && (cursor.Committed.IsLast || offset >= int64(cursor.Next))
 }
 
 func (c *groupCall) refuseOffsets(commit *entry.GroupCommit, indexes []int, verdicts []machine.Verdict) {
@@ -137,7 +144,7 @@ func (c *groupCall) commitRefusal(commit *entry.GroupCommit, o *entry.GroupOffse
 	case machine.Exists:
 		// The rules may have changed since, and then a retry succeeds.
 		denial := cmp.Or[error](c.permit(o.Topic, authz.ManageConsumers), kerr.NotCoordinator)
-		return kafkaerr.New(kafkaerr.Group.CodeOf(denial), "no group has created %s: %v", cursor, denial)
+		return kafkaerr.New(kafkaerr.Group.CodeOf(denial), "the commit would rewind %s, which a native call has placed: %v", cursor, denial)
 	}
 	return c.Errors.StatusFor(c.by, nodev1.Kafka_CommitOffsets_FullMethodName, &dispatch.RefusedError{Consumer: cursor, Verdict: v})
 }
