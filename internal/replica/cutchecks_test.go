@@ -1,6 +1,7 @@
 package replica_test
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -9,6 +10,9 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/logd-io/logd/internal/replica"
+	"github.com/logd-io/logd/internal/replica/leader/dispatch"
+	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
@@ -21,8 +25,29 @@ func (c keyedJobs) requireOnlyAnnRevived() {
 	require.EqualValues(c.t, 1, c.topic("docs").Keys.Partition.RevivedBefore)
 }
 
+// requireAnnDeleted checks that a tombstone still hides the value of ann in partition 0, and that nothing is in doubt.
+func (c keyedJobs) requireAnnDeleted() {
+	c.t.Helper()
+	first := c.topic("docs")
+	page, err := c.leader().r.Topics().Keys.ReadNewestOfAll(first.ID, [][]byte{[]byte("ann"), []byte("bob")}, 1<<20)
+	require.NoError(c.t, err)
+	require.Zero(c.t, page.Records[0].Count)
+	require.NotZero(c.t, page.Records[1].Count)
+	require.Zero(c.t, first.Keys.Partition.DoubtfulBefore)
+	require.Zero(c.t, first.Keys.TombstoneEnd, "Kafka would keep the value")
+}
+
+// makeUnique gives the topic a unique queue, with which the leader appends no tombstone again.
+func (c keyedJobs) makeUnique() {
+	for partition := range c.topic("docs").Config.PartitionCount() {
+		_, err := c.leader().r.Consumers().Change(c.t.Context(), dispatch.Caller{}, queueIn(record.RowName("docs", partition)),
+			dispatch.Change{Op: entry.Configure, QueueConfig: record.QueueConfig{Unique: true}, Fields: record.SetsUnique})
+		require.NoError(c.t, err)
+	}
+}
+
 // K4, K5
-func TestRetentionChecksTheKeysOfItsCuts(t *testing.T) {
+func TestRetentionAppendsANeededTombstoneAgain(t *testing.T) {
 	t.Parallel()
 	for name, config := range map[string]record.TopicConfig{
 		"size":            {Partitions: 2, RetainSize: 4 << 10},
@@ -39,10 +64,64 @@ func TestRetentionChecksTheKeysOfItsCuts(t *testing.T) {
 					require.NoError(t, c.commit(groupWith(c.lease("docs:1"), keyedPart("out", "k", "v", nil)))[0].Err)
 				}
 				time.Sleep(5 * time.Minute)
-				c.requireOnlyAnnRevived()
+				require.EqualValues(t, 10, c.topic("docs:1").Keys.TombstoneEnd)
+				c.requireAnnDeleted()
 			})
 		})
 	}
+}
+
+func TestATrimAppendsOnlyTheNeededTombstonesAgain(t *testing.T) {
+	t.Parallel()
+	withKeyedJobs(t, record.TopicConfig{Partitions: 2}, func(t *testing.T, c keyedJobs) {
+		c.put("docs", "ann", "1")
+		c.put("docs", "bob", "1")
+		c.put("docs:1", "ann", "")
+		c.put("docs:1", "never written", "")
+		const more = 2 * record.MaxParts
+		for i := range more {
+			c.put("docs", fmt.Sprint(i), "1")
+			c.put("docs:1", fmt.Sprint(i), "")
+		}
+		require.NoError(t, c.leader().r.TrimTopic(t.Context(), "docs:1", 0, more+2))
+		require.Equal(t, more+1, c.kept("docs:1"))
+		c.requireAnnDeleted()
+	})
+}
+
+// The write is in flight while the leader finds that it needs the tombstone.
+func TestATombstoneThatIsAppendedAgainDeletesNoNewValue(t *testing.T) {
+	t.Parallel()
+	withKeyedJobs(t, record.TopicConfig{Partitions: 2}, func(t *testing.T, c keyedJobs) {
+		c.put("docs", "ann", "1")
+		c.put("docs:1", "ann", "")
+		c.delayNextEntry()
+		r := c.leader().r
+		_, err := r.Submit(replica.Batch{Parts: []record.Part{writeIn("docs", "ann", "2")}, Count: 1, Timestamp: time.Now().UnixNano()})
+		require.NoError(t, err)
+		synctest.Wait()
+		require.NoError(t, r.TrimTopic(t.Context(), "docs:1", 0, 1))
+		page, err := r.Topics().Keys.ReadNewestOfAll(c.topic("docs").ID, [][]byte{[]byte("ann")}, 1<<20)
+		require.NoError(t, err)
+		require.EqualValues(t, 1, page.Records[0].Count, "a tombstone hides the new value")
+		require.EqualValues(t, 1, page.Records[0].First)
+	})
+}
+
+func TestNeededTombstonesThatExceedTheSizeDoNotCircleForever(t *testing.T) {
+	t.Parallel()
+	withKeyedJobs(t, record.TopicConfig{Partitions: 5, RetainSize: 4 << 10}, func(t *testing.T, c keyedJobs) {
+		for i := range 8 {
+			key := fmt.Sprintf("%01000d", i)
+			c.put(record.RowName("docs", i%4), key, "1")
+			c.put("docs:4", key, "")
+		}
+		time.Sleep(time.Minute)
+		end := c.topic("docs:4").Next
+		time.Sleep(time.Minute)
+		require.Equal(t, end, c.topic("docs:4").Next)
+		require.LessOrEqual(t, c.kept("docs:4"), 4)
+	})
 }
 
 // Each trim alone leaves a tombstone, and both are checked before either is applied.
@@ -53,6 +132,7 @@ func TestATrimChecksAgainAfterAnotherHasOvertakenIt(t *testing.T) {
 		c.put("docs", "bob", "1")
 		c.put("docs:1", "ann", "")
 		c.put("docs:2", "ann", "")
+		c.makeUnique()
 		c.delayNextEntry()
 		var trims errgroup.Group
 		leader := c.leader().r

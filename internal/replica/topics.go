@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/logd-io/logd/internal/replica/leader/admit"
 	"github.com/logd-io/logd/internal/replica/leader/batcher"
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/machine"
@@ -145,7 +146,7 @@ func (r *Replica) trimOnce(ctx context.Context, name string, id uint64, before r
 	if err != nil {
 		return err
 	}
-	check, err := r.topics.Keys.CheckCuts(ctx, record.BaseTopic(name), map[uint64]record.Position{t.ID: floor}, time.Now().Add(catalog.IndexPatience))
+	check, err := admit.NewCutChecker(r.submitter).Check(ctx, record.BaseTopic(name), map[uint64]record.Position{t.ID: floor}, time.Now().Add(catalog.IndexPatience))
 	if err != nil {
 		return err
 	}

@@ -18,6 +18,7 @@ func TestACopyKnowsWhatTheCutsOfItsSourceHaveMadeDoubtful(t *testing.T) {
 	for _, partition := range []string{"keyed:0", "plain:0", "plain:1"} {
 		must(a.Topic(partition).Produce(ctx, &logv1.Record{Key: []byte("ann")}))
 	}
+	must(a.Topic("keyed").Queue("q").Ensure(ctx, &logv1.QueueSettings{Unique: new(true)})) // with it, the leader appends no tombstone again
 	must(a.Topic("keyed:1").Key("ann").Delete(ctx, ""))
 	for _, topic := range []string{"keyed", "plain"} {
 		must(a.Topic(topic+":1").Trim(ctx, 1))

@@ -5,7 +5,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"
 )
 
@@ -28,8 +27,5 @@ func TestNoDeletedKeyComesBackInACopy(t *testing.T) {
 	b.requireDeleted("k", "early")
 	require.EqualValues(t, 1, *must(b.Topic("k").Key("up").Find(ctx)).Partition)
 	require.EqualValues(t, 0, *must(b.Topic("k").Key("down").Find(ctx)).Partition)
-	_, err := b.Topic("k").Key("trimmed").Get(ctx)
-	require.Equal(t, apierr.ReasonPartitioned, apierr.ReasonOf(err))
-	b.put("k:0", "-trimmed")
 	b.requireDeleted("k", "trimmed")
 }

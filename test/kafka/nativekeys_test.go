@@ -63,6 +63,13 @@ func TestATrimMakesKeysDoubtfulOnlyIfPartitionsMayShareThem(t *testing.T) {
 		_, err = trimmed.Trim(ctx, offset+1)
 		require.NoError(t, err)
 		_, err = c.log.Topic(name).Key(kept).Get(ctx)
+		require.Equal(t, apierr.ReasonKeyNotFound, apierr.ReasonOf(err), "the trim has appended the tombstone again")
+
+		offset, err = trimmed.Key(kept).Append(ctx, "", &logv1.Record{Value: []byte("newer")})
+		require.NoError(t, err)
+		_, err = trimmed.Trim(ctx, offset+1)
+		require.NoError(t, err)
+		_, err = c.log.Topic(name).Key(kept).Get(ctx)
 		require.Equal(t, apierr.ReasonPartitioned, apierr.ReasonOf(err))
 		require.ErrorContains(t, err, "may be outdated")
 	}

@@ -263,7 +263,11 @@ func TestAStreamStopsOnlyAtAValueThatMayBeDeleted(t *testing.T) {
 	write("stock:0", false, "milk", "rice", "tea", "salt", "milk")
 	write("stock:1", true, "tea")
 	write("stock:1", false, "oil")
-	_, err := c.log.Topic("stock:1").Trim(t.Context(), 1)
+	_, err := c.log.Topic("stock").Set(t.Context(), client.TopicSettings{Keys: new(client.KeysHistory)})
+	require.NoError(t, err)
+	_, err = c.log.Topic("stock").Queue("q").Ensure(t.Context(), &logv1.QueueSettings{Unique: new(true)}) // with it, the leader appends no tombstone again
+	require.NoError(t, err)
+	_, err = c.log.Topic("stock:1").Trim(t.Context(), 1)
 	require.NoError(t, err)
 
 	for _, via := range []*client.Client{c.log, c.dialLeader("admin")} {

@@ -33,6 +33,8 @@ func TestARestoreKnowsWhichRecordsAreDoubtful(t *testing.T) {
 	}
 	_, err = log.Topic("t:1").Key("deleted").Delete(ctx, "")
 	require.NoError(t, err)
+	_, err = log.Topic("t").Queue("q").Ensure(ctx, &logv1.QueueSettings{Unique: new(true)}) // with it, the leader appends no tombstone again
+	require.NoError(t, err)
 	_, err = log.Topic("t:1").Trim(ctx, 2)
 	require.NoError(t, err)
 	_, err = log.Topic("plain:1").Trim(ctx, 1)

@@ -182,6 +182,10 @@ func TestACursorStopsAtAValueWhoseTombstoneWasCut(t *testing.T) {
 	require.NoError(t, err)
 	_, err = other.Key("3").Delete(t.Context(), "")
 	require.NoError(t, err)
+	_, err = k.Set(t.Context(), client.TopicSettings{Keys: new(client.KeysHistory)})
+	require.NoError(t, err)
+	_, err = k.Queue("q").Ensure(t.Context(), &logv1.QueueSettings{Unique: new(true)}) // with it, the leader appends no tombstone again
+	require.NoError(t, err)
 	_, err = other.Trim(t.Context(), 2)
 	require.NoError(t, err)
 

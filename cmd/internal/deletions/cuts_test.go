@@ -49,6 +49,23 @@ func (m *model) hasOutdatedFrom(t *topic, offset uint64) bool {
 	})
 }
 
+// checkRenewedTombstones follows: before a cut takes a tombstone that hides an older value, "the leader appends it to its
+// partition again". That must delete no key that exists.
+func (w *world) checkRenewedTombstones(t *topic, s *seenTopic) {
+	for got := s.records[t.next()]; got.GetTombstone() && len(w.siblingsOf(t)) > 0; got = s.records[t.next()] {
+		own := t.withKey(string(got.Key))
+		if len(own) == 0 || !own[len(own)-1].isTombstone {
+			w.violation("appended without a cause", "record %d of topic %s deletes the key %q", got.Offset, t.name, got.Key)
+		}
+		isLater := func(r *item) bool { return r.isReadable() && !r.isTombstone && r.step > own[len(own)-1].step }
+		if slices.ContainsFunc(w.siblingsOf(t), func(other *topic) bool { return slices.ContainsFunc(other.withKey(string(got.Key)), isLater) }) {
+			w.violation("deleted without a cause", "record %d of topic %s hides a later value of the key %q", got.Offset, t.name, got.Key)
+		}
+		w.counts["renewed tombstone"]++
+		w.appendTombstone(t, string(got.Key))
+	}
+}
+
 // scannedKey is what a reader of the whole topic concludes about a key.
 type scannedKey struct {
 	exists, isRefused bool
@@ -81,7 +98,7 @@ func (w *world) checkScannedKey(first *topic, s *seenTopic, holder *topic, lates
 	switch scanned := s.whole.scanned; {
 	case w.hasUncheckedCuts(first):
 	case scanned.isRefused && hasLostTombstone && hasOutdated:
-		w.counts["revived key"]++
+		w.counts["revived key"]++ // the leader could not append the tombstone again
 	case scanned.isRefused:
 		w.violation("cannot be read", "all of %s", first.name)
 	case scanned.exists && isDeleted && latest.offset < holder.lowest:

@@ -84,6 +84,23 @@ func (ks *Keys) tryCutCheck(ctx context.Context, id uint64, floors map[uint64]re
 	return s.result(), nil
 }
 
+// NeededTombstones returns the records that some cuts would delete although they may hide a value in another partition, as sorted
+// offsets by the ids of their partitions. id is that of partition 0. The result lacks those that a check cannot look up, and may
+// have values whose own tombstones are lost.
+func (ks *Keys) NeededTombstones(ctx context.Context, id uint64, floors map[uint64]record.Position) (map[uint64][]record.Offset, error) {
+	k, err := ks.wholeKeysOf(id)
+	if err != nil {
+		return nil, err
+	}
+	k.keyBuffers = new(keyBuffers)
+	s := newCutSearch(&k, floors)
+	err = s.lookUp(ctx)
+	for _, offsets := range s.needed {
+		slices.Sort(offsets)
+	}
+	return s.needed, err
+}
+
 // keySpan is the records of one partition at the positions [from, to).
 type keySpan struct {
 	*topicKeys
@@ -99,7 +116,8 @@ type cutSearch struct {
 	overlapEnd record.Position
 
 	check             entry.CutCheck
-	doubtful, revived map[uint64]foundDoubt // by id
+	doubtful, revived map[uint64]foundDoubt      // by id
+	needed            map[uint64][]record.Offset // by id: the lost tombstones that hide a value which stays
 }
 
 // foundDoubt is the values of one partition that a search has found to be in doubt.
@@ -110,6 +128,7 @@ type foundDoubt struct {
 
 func newCutSearch(k *topicKeys, floors map[uint64]record.Position) *cutSearch {
 	s := &cutSearch{floors: make(map[uint64]record.Position), doubtful: make(map[uint64]foundDoubt), revived: make(map[uint64]foundDoubt)}
+	s.needed = make(map[uint64][]record.Offset)
 	var all []*machine.Topic
 	for i := range k.whole.partitions {
 		p := k.partition(i)
@@ -212,6 +231,7 @@ func (s *cutSearch) judge(hash record.KeyHash) error {
 	if newest.Position >= s.floors[newest.Topic] {
 		return nil
 	}
+	isNeeded := false
 	for _, r := range slices.Concat(values, open) {
 		if r.Position < tombstoneEnd || r.Position > newest.Position {
 			continue
@@ -219,7 +239,11 @@ func (s *cutSearch) judge(hash record.KeyHash) error {
 		doubtAt(s.doubtful, &r)
 		if isDeleted {
 			doubtAt(s.revived, &r)
+			isNeeded = true
 		}
+	}
+	if isNeeded {
+		s.needed[newest.Topic] = append(s.needed[newest.Topic], newest.Offset)
 	}
 	return nil
 }
