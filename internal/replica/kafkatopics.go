@@ -12,3 +12,11 @@ func (r *Replica) ChangeKafkaTopic(ctx context.Context, c entry.TopicChange) err
 	c.IsKafka = true
 	return r.changeTopic(ctx, c)
 }
+
+// AgreedRetain returns the cluster's limits as this node applies them while it leads.
+func (r *Replica) AgreedRetain() Retain {
+	if r.cfg.AgreedRetain == nil {
+		return r.retention.Limits()
+	}
+	return r.cfg.AgreedRetain()
+}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"google.golang.org/grpc/codes"
@@ -57,6 +58,12 @@ func (w *world) changeTopic(name string, req *nodev1.ChangeTopicsRequest, effect
 	w.callKafka(name, req.String(), send, func() { effect(res.Topic.Id) })
 }
 
+func (w *world) retainAgeOf(name string) time.Duration {
+	described, err := w.cluster.leader().client.Topic(name).Describe(w.t.Context())
+	require.NoError(w.t, err)
+	return time.Duration(described.GetRetainSeconds()) * time.Second
+}
+
 func (p pairs) edits() (all []*nodev1.KafkaSettingEdit) {
 	for _, name := range slices.Sorted(maps.Keys(p)) {
 		edit := &nodev1.KafkaSettingEdit{Name: name, Value: p[name]}
@@ -80,7 +87,7 @@ func (w *world) createTopics(name string, partitions int, p pairs) {
 			c.Partitions = uint32(partitions)
 		}
 		w.addTopic(name, id, c)
-		w.noteKafkaSettings(w.topics[name], w.withoutClusterSize(withCompressionOf(p, p, p.over(c)), p, p), p)
+		w.noteKafkaSettings(w.topics[name], w.underCluster(w.topics[name], withCompressionOf(p, p, p.over(c)), p, p, w.retainAgeOf(name)), p)
 	})
 }
 
@@ -102,7 +109,7 @@ func (w *world) alterConfigs(t *topic, edits pairs, replaces bool) {
 				w.counts["change of pair "+name]++
 			}
 		}
-		w.noteKafkaSettings(t, w.withoutClusterSize(next, given, edits), given)
+		w.noteKafkaSettings(t, w.underCluster(t, next, given, edits, w.retainAgeOf(t.name)), given)
 	})
 }
 

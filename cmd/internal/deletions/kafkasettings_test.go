@@ -1,9 +1,11 @@
 package deletions
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/logd-io/logd/internal/wire/record"
@@ -17,6 +19,7 @@ const (
 	retentionBytes = "retention.bytes"
 	tombstoneMs    = "delete.retention.ms"
 	lagMs          = "min.compaction.lag.ms"
+	segmentMs      = "segment.ms"
 
 	reset   = ""     // in a call, this value deletes the pair
 	invalid = "soon" // no setting accepts it
@@ -34,7 +37,7 @@ var (
 		tombstoneMs:     {reset, "0", "5000", "3600000"},
 		lagMs:           {reset, "0", "20000", "3600000"},
 		compressionType: {reset, "zstd", "zstd", "lz4"},
-		"segment.ms":    {"1000", invalid}, // "checked and stored, without effect"
+		segmentMs:       {"1000", invalid},
 	}
 	nativeFields = map[string]string{retentionMs: "RetainAge", retentionBytes: "RetainSize", tombstoneMs: "TombstoneAge", lagMs: "CompactionLag"}
 )
@@ -129,12 +132,53 @@ func (t *topic) altered(edits pairs, replaces bool) (record.TopicConfig, pairs) 
 	return next, p.values()
 }
 
-// withoutClusterSize keeps the cluster's size from a topic that has retention.bytes=-1 after a call about its retention.
-func (w *world) withoutClusterSize(c record.TopicConfig, given, edits pairs) record.TopicConfig {
+// expectsDefaultAge reports whether the pairs speak of retention, and leave the age to the broker.
+func (p pairs) expectsDefaultAge() bool {
+	return p[retentionMs] == reset && (p[retentionBytes] != reset || strings.Contains(p[cleanupPolicy], "delete"))
+}
+
+// underCluster follows "The cluster's age". from is the topic before a call, which has given it c and the pairs. The age that the
+// voters agree on is that of one of their files, or none. So the model takes the one that fits the age which the topic has got.
+func (w *world) underCluster(from *topic, c record.TopicConfig, given, edits pairs, gotAge time.Duration) record.TopicConfig {
+	var ages []time.Duration
+	for _, v := range w.voters {
+		ages = append(ages, v.file.Retain.Age)
+		for _, e := range v.earlier {
+			ages = append(ages, e.file.Retain.Age)
+		}
+	}
+	if len(w.voters) > 1 && (!w.areFilesEqual() || time.Since(w.calmSince) < shortWhile) {
+		ages = append(ages, 0)
+	}
+	source, isLetters := strings.CutSuffix(from.name, ".dead")
+	if isLetters || w.topics[source] != nil && len(w.queuesOf(source)) > 0 {
+		ages = []time.Duration{0}
+	}
+	var next record.TopicConfig
+	for _, age := range ages {
+		if next = inherit(from, c, given, edits, age, w.cluster.leader().file.Retain.Size > 0); next.RetainAge == gotAge {
+			break
+		}
+	}
+	return next
+}
+
+func inherit(from *topic, c record.TopicConfig, given, edits pairs, age time.Duration, clusterHasSize bool) record.TopicConfig {
+	if given[retentionMs] != reset || given.policy(c) == "compact" {
+		return c
+	}
+	hadInherited := age > 0 && from.config.RetainAge == age && !from.config.AppendOnly && from.given.expectsDefaultAge()
+	if hadInherited {
+		c.RetainAge = 0
+	}
 	_, editsAge := edits[retentionMs]
 	_, editsSize := edits[retentionBytes]
-	if (editsAge || editsSize) && given[retentionBytes] == "-1" && !isExempt(c) && w.cluster.leader().file.Retain.Size > 0 {
-		c.RetainAge = forever
+	switch {
+	case c.RetainAge > 0:
+	case !isExempt(c) && clusterHasSize && given[retentionBytes] == "-1" && (editsAge || editsSize || hadInherited):
+		c.RetainAge = cmp.Or(age, forever)
+	case isExempt(c) && (!isExempt(from.config) || hadInherited || from.config.RetainAge > 0 && given.expectsDefaultAge()):
+		c.RetainAge = age
 	}
 	return c
 }

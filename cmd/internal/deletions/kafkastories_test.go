@@ -2,6 +2,7 @@ package deletions
 
 import (
 	"context"
+	"crypto/rand"
 	"slices"
 	"time"
 
@@ -24,10 +25,10 @@ func changingPolicy(w *world, t *topic, detour func() bool) {
 	produce(keys[0])
 	w.setTopic(t, change{"Keys": record.KeysHistory})
 	produce(keys[1])
-	w.alterConfigs(t, pairs{cleanupPolicy: "compact", retentionMs: "9001", tombstoneMs: "5000", "segment.ms": "1000"}, false)
+	w.alterConfigs(t, pairs{cleanupPolicy: "compact", retentionMs: "9001", tombstoneMs: "5000", segmentMs: "1000"}, false)
 	produce(keys[2])
 	w.deleteRecords(t, -1)
-	w.alterConfigs(t, pairs{cleanupPolicy: "delete", "segment.ms": invalid}, false)
+	w.alterConfigs(t, pairs{cleanupPolicy: "delete", segmentMs: invalid}, false)
 	w.sleep(14 * time.Second)
 	if detour() {
 		w.setTopic(t, pick(w, change{"Keys": record.KeysHistory}, change{"RetainSize": 1 << 20})) // that must not wake retention.ms
@@ -39,7 +40,7 @@ func changingPolicy(w *world, t *topic, detour func() bool) {
 // laggingCompaction replaces records in a topic like those of Kafka Streams.
 func laggingCompaction(w *world, t *topic, detour func() bool) {
 	w.deleteTopics(t)
-	w.createTopics(t.name, pick(w, 1, 2), pairs{cleanupPolicy: "compact", retentionMs: "1000", tombstoneMs: "5000", lagMs: "20000"})
+	w.createTopics(t.name, pick(w, 1, 2), pairs{cleanupPolicy: "compact", retentionMs: "1000", tombstoneMs: "5000", lagMs: "20000", segmentMs: "1000"})
 	require.Contains(w.t, w.topics, t.name)
 	t = pick(w, w.partitionsOf(t.name)...)
 	w.produceKafka(t, withValue(keys[0]), withValue(keys[0]), withValue(keys[1]), withNullValue(keys[1]))
@@ -123,27 +124,31 @@ func groupCleanup(w *world, t *topic, _ func() bool) {
 	w.deleteTopics(other)
 }
 
-// largePartition exceeds retention.bytes, to which logd adds 16 MiB. Each check reads all of that, so it makes few.
+// largePartition exceeds retention.bytes, to which logd adds 16 MiB: first only before compression, and then also in the packs.
+// Each check reads all of that, so it makes few.
 func largePartition(w *world) {
-	w.createTopics("large", 2, pairs{retentionBytes: "4096"})
+	w.createTopics("large", 2, pairs{retentionBytes: "4096", retentionMs: "-1"})
 	require.Contains(w.t, w.topics, "large")
 	t := w.topics["large:1"]
 	w.produceKafka(w.topics["large"], withValue(keys[0]))
 	const count = 18
-	value := make([]byte, 1_000_000)
-	w.call("Produce", t.name, func(ctx context.Context, cl *client.Client) error {
-		for range count {
-			if err := appendKafka(ctx, cl, t, []*logv1.Record{{Value: value}}); err != nil {
-				return err
+	zeros, noise := make([]byte, 1_000_000), make([]byte, 1_000_000)
+	_, _ = rand.Read(noise) // it never fails
+	for _, value := range [][]byte{zeros, noise} {
+		w.call("Produce", t.name, func(ctx context.Context, cl *client.Client) error {
+			for range count {
+				if err := appendKafka(ctx, cl, t, []*logv1.Record{{Value: value}}); err != nil {
+					return err
+				}
 			}
-		}
-		return nil
-	}, func() {
-		for range count {
-			t.append(&item{batch: t.next(), value: value, appendedAt: w.checkedAt})
-		}
-	})
-	w.sleepUnchecked(sizeDelay)
+			return nil
+		}, func() {
+			for range count {
+				t.append(&item{batch: t.next(), value: value, appendedAt: w.checkedAt})
+			}
+		})
+		w.sleepUnchecked(2 * sizeDelay)
+	}
 	w.deleteTopics(t)
 }
 
@@ -201,6 +206,7 @@ func (w *world) countSpared(t *topic, r *item) {
 	w.countIf("spared by the lag", r.isWithinLag(t.config) && t.mustCompact(r, 0) != "")
 	w.countIf("spared by the lag in an erasure", r.isWithinLag(t.config) && t.mustCompact(r, 0) != "" && r.offset < t.forcedTo)
 	w.countIf("spared by a disputed lag", t.config.CompactionLag == 0 && r.deletedBy != nil && r.offset < t.forcedTo && len(filter(w.voters, hasLag)) > len(w.voters)/2)
+	w.countIf("spared by the active segment", t.mustCompact(r, t.config.CompactionLag) != "" && w.isActive(t, r.replacedBy) && time.Since(r.replacedBy.appendedAt) > 2*tombstoneAgeOf(t.config))
 	w.countIf("spared by compact", given[cleanupPolicy] == "compact" && age > 0 && time.Since(r.appendedAt) > age+shortWhile)
 	w.countIf("spared despite a null value", t.config.Keys == record.KeysHistory && isCompacted(r.replacedBy) && r.replacedBy.nulls.isValueNull)
 	w.countIf("spared empty key", t.config.Keys == record.KeysNewest && hasEmptyKey(r) && slices.ContainsFunc(t.records[r.offset+1:], hasEmptyKey))

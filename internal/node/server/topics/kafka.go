@@ -29,6 +29,7 @@ const maxDescribed = 1000
 type KafkaReplica interface {
 	ChangeKafkaTopic(ctx context.Context, c entry.TopicChange) error
 	View() replica.View
+	AgreedRetain() replica.Retain
 }
 
 // Kafka serves the calls of Kafka's clients about topics, by the rules of the native calls.
@@ -141,7 +142,8 @@ func (k *Kafka) description(t *catalog.Topic, req *nodev1.DescribeTopicsRequest)
 	d := &nodev1.KafkaTopicDescription{Name: t.Name, Id: t.ID, Partitions: k.partitionCount(t)}
 	d.ReplicationFactor = uint32(bothSettings(t).Factor(k.voters()))
 	if req.GetWithSettings() {
-		d.Settings = kafkaSettings(bothSettings(t).Describe(k.ageOf(t.Name, t.Config), k.Retention().GetBytes()))
+		cluster := kafkaconf.Cluster{Age: time.Duration(k.Retention().GetAgeNanos()), Size: k.Retention().GetBytes()}
+		d.Settings = kafkaSettings(bothSettings(t).Describe(k.ageOf(t.Name, t.Config), cluster))
 	}
 	if req.GetWithSizes() {
 		d.Sizes = make([]uint64, d.GetPartitions())
@@ -153,6 +155,17 @@ func (k *Kafka) description(t *catalog.Topic, req *nodev1.DescribeTopicsRequest)
 		}
 	}
 	return d
+}
+
+// clusterFor returns the cluster's limits as a topic may inherit them. The age is the one that the voters agree on, so that a
+// mistake in the leader's file deletes nothing. Jobs and dead letters inherit none: the cluster's age spares them, but a topic's
+// own does not.
+func (k *Kafka) clusterFor(name string) kafkaconf.Cluster {
+	cluster := kafkaconf.Cluster{Size: k.Retention().GetBytes()}
+	if !strings.HasSuffix(name, record.DeadSuffix) && !k.servesQueues(name) {
+		cluster.Age = k.Changes.AgreedRetain().Age
+	}
+	return cluster
 }
 
 // voters returns the number of the cluster's voting nodes.

@@ -135,7 +135,7 @@ func (c *kafkaChange) configure(ctx context.Context, t *catalog.Topic, req *node
 	if err != nil {
 		return kafkaerr.New(kerr.InvalidConfig, "%v", err)
 	}
-	return c.update(ctx, t, to.LeaveClusterSize(c.Retention().GetBytes(), edits))
+	return c.update(ctx, t, to.Under(c.clusterFor(c.name), bothSettings(t), edits))
 }
 
 // warnOfMinInSync tells the operator that a client asks for more copies than an acknowledgement has. A refusal would stop the

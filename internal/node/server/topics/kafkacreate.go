@@ -29,7 +29,7 @@ import (
 // has such a name already is an ordinary one.
 var internalTopics = map[string]string{
 	"__consumer_offsets":  "logd keeps the groups' offsets in cursors, so this topic would stay empty; use OffsetFetch, or the metrics about groups",
-	"__transaction_state": "logd has no Kafka transactions, so this topic would stay empty",
+	"__transaction_state": "logd keeps transactions in its replicated state, so this topic would stay empty; use ListTransactions",
 	"__share_group_state": "logd has no share groups, so this topic would stay empty",
 }
 
@@ -49,7 +49,7 @@ func (c *kafkaChange) create(ctx context.Context, req *nodev1.ChangeTopicsReques
 	if err := checkLoads(); err != nil {
 		return err
 	}
-	wanted, invalid := newKafkaTopic(req, c.Retention().GetBytes())
+	wanted, invalid := newKafkaTopic(req, c.clusterFor(c.name))
 	// Applications create their topics at each start, and go on if those exist. So that comes before other refusals.
 	switch {
 	case errors.Is(err, catalog.ErrNotFound):
@@ -105,7 +105,7 @@ func (c *kafkaChange) permitProducer(req *nodev1.ChangeTopicsRequest_Create) err
 	return err
 }
 
-func newKafkaTopic(req *nodev1.ChangeTopicsRequest_Create, clusterSize int64) (kafkaconf.Topic, error) {
+func newKafkaTopic(req *nodev1.ChangeTopicsRequest_Create, cluster kafkaconf.Cluster) (kafkaconf.Topic, error) {
 	edits := kafkaEdits(req.GetSettings())
 	t, err := kafkaconf.Topic{}.Alter(edits)
 	if err != nil {
@@ -116,7 +116,7 @@ func newKafkaTopic(req *nodev1.ChangeTopicsRequest_Create, clusterSize int64) (k
 		return t, kafkaerr.New(kerr.InvalidPartitions, "a topic has from 1 to %d partitions, not %d", record.MaxPartitions, count)
 	}
 	t.Config.Partitions = record.PartitionsField(uint32(count))
-	return t.LeaveClusterSize(clusterSize, edits).WithFactor(int(req.GetReplicationFactor())), nil
+	return t.Under(cluster, kafkaconf.Topic{}, edits).WithFactor(int(req.GetReplicationFactor())), nil
 }
 
 // isUnwritten reports whether no partition has had a record. Otherwise a topic may be someone else's, and a retry's

@@ -137,8 +137,8 @@ func (l *leader) outlook(from, to record.Position, backlog int64) (o outlook) {
 		if !t.Config.HasOwnRetention() {
 			limits = cluster
 			since = float64(backlog)
-		} else if t.Config.Keys == record.KeysNewest {
-			limits.Bytes = 0 // it applies only after compaction
+		} else if kafka, _ := l.Catalog.KafkaSettingsOf(&t); t.Config.Keys == record.KeysNewest || kafka.CountsPacked() {
+			limits.Bytes = 0 // it applies only after compaction or packing
 		}
 		age := max(now.Sub(time.Unix(0, b.Timestamp)), time.Second)
 		switch {

@@ -114,7 +114,7 @@ type Packer struct {
 	purged       atomic.Uint64 // the newest purge that all files of this node satisfy
 	isFlushDue   atomic.Bool   // FlushSoon was called
 	shortage     atomic.Pointer[Shortage]
-	flushTo      atomic.Uint64 // the argument of FlushTo
+	flushTo      atomic.Uint64 // the highest argument of FlushTo
 	isBuilding   atomic.Bool
 	awaitsVoters atomic.Bool                              // the purge needs a pass that topic blocks dispute
 	plannedLags  atomic.Pointer[map[uint64]time.Duration] // by topic, for the current pass
@@ -217,7 +217,12 @@ func (p *Packer) FlushSoon() {
 
 // FlushTo makes a leader pack the log up to a position, even if retention will delete those records soon. It does not block.
 func (p *Packer) FlushTo(position record.Position) {
-	p.flushTo.Store(uint64(position))
+	for { // another caller may have asked for more
+		earlier := p.flushTo.Load()
+		if p.flushTo.CompareAndSwap(earlier, max(earlier, uint64(position))) {
+			break
+		}
+	}
 	wait.Wake(p.plan)
 }
 

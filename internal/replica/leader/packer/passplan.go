@@ -15,6 +15,10 @@ func (l *leader) planPass(v *catalog.View, t *catalog.Topic, outdated map[string
 	_, isAwaited := l.purge.passes[t.ID]
 	_, isStuck := l.keys.stuck[t.ID]
 	horizonLimit := t.HorizonLimit()
+	kafka, err := l.Catalog.KafkaSettingsOf(t)
+	if err != nil {
+		return passTopic{}, false
+	}
 	causes := causesOfPass(t, passSigns{
 		now:          l.Guarded.Read().Stamp, // as in endPass, or a pass could find its own time in the future
 		hasAged:      l.hasAgedTombstones(t, outdated) && !l.isResting(v, t),
@@ -24,7 +28,10 @@ func (l *leader) planPass(v *catalog.View, t *catalog.Topic, outdated map[string
 		isStuck:     isStuck,
 		isDiskShort: disk.IsShort,
 		storedBytes: l.Usage().Topics[t.ID],
-		readableBytes: func() uint64 {
+		countedBytes: func() uint64 {
+			if kafka.CountsPacked() {
+				return uint64(l.Usage().Topics[t.ID])
+			}
 			extent, _ := l.Catalog.Space.Extent(*t)
 			return extent.Bytes
 		},
@@ -40,6 +47,10 @@ func (l *leader) planPass(v *catalog.View, t *catalog.Topic, outdated map[string
 	}
 	if t.Config.CompactionLag > 0 {
 		bounds.lagThrough, bounds.lagHorizon = l.lagLimits(t)
+	}
+	if segment, ok := kafka.ActiveSegment(); ok && err == nil {
+		bounds.hasActive = true
+		bounds.activeFrom, err = l.activeFrom(v, t, segment)
 	}
 	// If a swap has changed the runs since v, packedEnd may not fit them.
 	if err != nil || l.Catalog.View().Last != v.Last {
@@ -58,7 +69,7 @@ type passSigns struct {
 	isDiskShort  bool
 	storedBytes  int64 // in packs
 
-	readableBytes func() uint64 // it reads the index, so it is called last
+	countedBytes func() uint64 // what counts towards retain_size; it reads the index, so it is called last
 }
 
 // passCauses says why a pass is due. With the zero value, none is.
@@ -104,7 +115,7 @@ func isWorthAPass(t *catalog.Topic, sincePass time.Duration, s passSigns) bool {
 		return true
 	}
 	size := uint64(t.Config.RetainSize)
-	return size > 0 && s.readableBytes() > size+size/4 // retention may be waiting for the pass
+	return size > 0 && s.countedBytes() > size+size/4 // retention may be waiting for the pass
 }
 
 // passBounds has the offsets of a topic that a pass must not exceed.
@@ -116,6 +127,9 @@ type passBounds struct {
 	lagThrough, lagHorizon record.Offset
 	isOutdated             bool   // the voters do not agree on the topic's settings yet
 	progress               uint64 // see passTopic
+
+	hasActive  bool // Kafka's settings spare the records from activeFrom on
+	activeFrom record.Offset
 }
 
 // reachOfPass returns how far a pass that is due may compact t, and remove tombstones. ok is false if the pass must
@@ -126,6 +140,9 @@ func reachOfPass(t *catalog.Topic, causes passCauses, b passBounds) (_ passTopic
 	end := min(b.packedEnd, b.readEnd) // an open value must replace nothing, since it may be aborted (T6)
 	if b.isOutdated {
 		end = min(end, k.Due) // only what an erasure has asked for goes ahead of the voters' agreement
+	}
+	if b.hasActive {
+		end = min(end, max(b.activeFrom, k.Due, k.Clean))
 	}
 	removesTombstones := causes.isAged
 	if lag > 0 {

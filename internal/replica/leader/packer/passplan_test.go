@@ -82,7 +82,7 @@ func TestWhenAPassIsDue(t *testing.T) {
 		{"it lies further ahead", func(_ topic, s signs) { s.now = lastPass.Add(-time.Hour - 1) }, passCauses{isAhead: true}},
 	} {
 		x := compactedTopic()
-		s := passSigns{now: lastPass.Add(time.Minute), horizonLimit: math.MaxUint64, storedBytes: 1999, readableBytes: func() uint64 { return 5000 }}
+		s := passSigns{now: lastPass.Add(time.Minute), horizonLimit: math.MaxUint64, storedBytes: 1999, countedBytes: func() uint64 { return 5000 }}
 		c.change(x, &s)
 		require.Equal(t, c.want, causesOfPass(x, s), c.name)
 	}
@@ -118,6 +118,10 @@ func TestHowFarAPassReaches(t *testing.T) {
 		{"but a copy needs its first pass", ordinary, func(x topic, b bounds) { x.Keys.PassedAt, b.packedEnd = 0, 60 }, &reach{through: 60, horizon: 10}},
 		{"and a time in the future must go", passCauses{isAhead: true}, func(_ topic, b bounds) { b.packedEnd = 60 }, &reach{through: 60, horizon: 10}},
 		{"never below the clean offset", aged, func(_ topic, b bounds) { b.packedEnd = 59 }, nil},
+
+		{"to the active segment", ordinary, func(_ topic, b bounds) { b.hasActive, b.activeFrom = true, 70 }, &reach{through: 70, horizon: 10}},
+		{"an erasure goes into it", forced, func(x topic, b bounds) { x.Keys.Due, b.hasActive = 80, true }, &reach{through: 80, horizon: 10}},
+		{"it keeps no older tombstone", aged, func(_ topic, b bounds) { b.hasActive = true }, &reach{through: 60, horizon: 50, progress: 3}},
 
 		{"to the first young record", ordinary, withLag(80, 80), &reach{through: 80, horizon: 10}},
 		{"also for a purge", forced, withLag(80, 80), &reach{through: 80, horizon: 10}},

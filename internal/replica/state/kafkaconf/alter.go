@@ -85,21 +85,6 @@ func (t Topic) Alter(edits []Edit) (Topic, error) {
 	return Topic{Config: c, Pairs: p.encode()}, nil
 }
 
-// LeaveClusterSize follows Alter or Replace, whose edits it takes. It exempts a topic with retention.bytes=-1 from the cluster's size,
-// if there is one. Only an age of its own can do that. A copy of the cluster's age would go on deleting after that was raised.
-func (t Topic) LeaveClusterSize(clusterSize int64, edits []Edit) Topic {
-	size, _ := t.pairs().number(retentionBytes)
-	editsRetention := slices.ContainsFunc(edits, func(e Edit) bool { return e.Name == retentionBytes || e.Name == retentionMs })
-	if size < 0 && editsRetention && t.isLimitedBy(clusterSize) {
-		t.Config.RetainAge = forever
-	}
-	return t
-}
-
-func (t Topic) isLimitedBy(clusterSize int64) bool {
-	return clusterSize > 0 && !t.Config.HasOwnRetention()
-}
-
 // edit applies e to the pairs of a topic with that configuration.
 func (p pairs) edit(e Edit, c record.TopicConfig) error {
 	d, isKnown := lookUp(e.Name)

@@ -13,7 +13,7 @@ var compressed = native{Compression: record.Zstd}
 
 // requireCompressionShown checks that Kafka's clients see zstd just if the topic is compressed.
 func requireCompressionShown(t *testing.T, topic Topic) {
-	isShown := slices.Contains(topic.Describe(0, 0), Setting{Name: compressionType, Value: zstd, Type: typeString, IsOwn: true})
+	isShown := slices.Contains(topic.Describe(0, Cluster{}), Setting{Name: compressionType, Value: zstd, Type: typeString, IsOwn: true})
 	require.Equal(t, topic.Config.Compression == record.Zstd, isShown, topic)
 }
 

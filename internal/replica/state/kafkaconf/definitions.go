@@ -90,10 +90,10 @@ var definitions = []definition{
 	{"remote.storage.enable", "false", boolean},
 	{retentionBytes, "-1", longFrom(math.MinInt64)},
 	{retentionMs, "-1", longFrom(-1)},
-	{"segment.bytes", "1073741824", intFrom(1 << 20)},
+	{segmentBytes, strconv.Itoa(defaultSegmentBytes), intFrom(1 << 20)},
 	{"segment.index.bytes", "10485760", intFrom(4)},
 	{"segment.jitter.ms", "0", longFrom(0)},
-	{"segment.ms", "604800000", longFrom(1)},
+	{segmentMs, strconv.Itoa(defaultSegmentMs), longFrom(1)},
 	{"unclean.leader.election.enable", "false", boolean},
 }
 

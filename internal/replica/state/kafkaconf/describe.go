@@ -15,13 +15,13 @@ type Setting struct {
 }
 
 // Describe returns every topic setting by name: the given value, else what applies, else its default. age is the
-// retention period that applies to the topic, which may be the cluster's. 0 stands for none, also in clusterSize.
-func (t Topic) Describe(age time.Duration, clusterSize int64) []Setting {
+// retention period that applies to the topic, which may be the cluster's. 0 stands for none.
+func (t Topic) Describe(age time.Duration, cluster Cluster) []Setting {
 	c := t.Config
 	given := t.pairs()
 	applied := map[string]Setting{
 		cleanupPolicy:   {Value: string(given.policy(c)), IsOwn: c.Keys == record.KeysNewest},
-		retentionMs:     {Value: formatAge(age), IsOwn: c.RetainAge > 0},
+		retentionMs:     {Value: formatAge(age), IsOwn: c.RetainAge > 0 && !t.hasInheritedAge(cluster)},
 		tombstoneMs:     {Value: formatMillis(c.EffectiveTombstoneAge()), IsOwn: c.TombstoneAge > 0},
 		minCompactionMs: {Value: formatMillis(c.CompactionLag), IsOwn: c.CompactionLag > 0},
 	}
@@ -31,9 +31,9 @@ func (t Topic) Describe(age time.Duration, clusterSize int64) []Setting {
 	if c.Compression == record.Zstd {
 		applied[compressionType] = Setting{Value: zstd, IsOwn: true}
 	}
-	if t.isLimitedBy(clusterSize) {
+	if t.isLimitedBy(cluster) {
 		delete(given, retentionBytes) // a -1 from before the cluster had a size protects nothing
-		applied[retentionBytes] = Setting{Value: strconv.FormatInt(clusterSize, 10)}
+		applied[retentionBytes] = Setting{Value: strconv.FormatInt(cluster.Size, 10)}
 	}
 	if size := SizeLimitsOf(t.Pairs).LargeRecord; size > 0 {
 		given[maxMessageSetting] = strconv.Itoa(size) // the given value may be higher than any record can be

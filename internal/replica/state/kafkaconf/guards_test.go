@@ -24,7 +24,7 @@ func TestOnlyAGivenValueGuards(t *testing.T) {
 
 func TestWritingADescriptionBackRestrictsNothing(t *testing.T) {
 	var edits []Edit
-	for _, s := range (Topic{}).Describe(0, 0) {
+	for _, s := range (Topic{}).Describe(0, Cluster{}) {
 		edits = append(edits, Edit{Name: s.Name, Value: s.Value})
 	}
 	topic, err := Topic{}.Alter(edits)

@@ -78,26 +78,13 @@ func TestPairsSetTheirNativeSettings(t *testing.T) {
 	}
 }
 
-func TestNoSizeLimitAlsoLiftsTheClusters(t *testing.T) {
-	topic := altered(t, native{}, "retention.bytes=-1")
-	require.Equal(t, topic, topic.LeaveClusterSize(0, editsOf("retention.bytes=-1")))
-	require.Equal(t, topic, topic.LeaveClusterSize(9, editsOf("segment.ms=1")))
-	require.Zero(t, Topic{}.LeaveClusterSize(9, editsOf("retention.bytes")))
-	require.Contains(t, topic.Describe(0, 9), Setting{retentionBytes, "9", typeLong, false})
-	for _, call := range []string{"retention.bytes=-1", "retention.ms"} {
-		exempt := topic.LeaveClusterSize(9, editsOf(call))
-		require.Equal(t, native{RetainAge: forever}, exempt.Config)
-		require.Contains(t, exempt.Describe(forever, 9), Setting{retentionBytes, "-1", typeLong, true})
-	}
-}
-
 func TestTheGivenFactorStaysAndIsNoSetting(t *testing.T) {
 	require.Equal(t, 5, Topic{}.Factor(5))
 	require.Equal(t, 2, altered(t, native{}, "min.insync.replicas=2").Factor(1))
 	plain := altered(t, native{}, "min.insync.replicas=2;retention.ms=5000")
 	topic := plain.WithFactor(1)
 	require.Equal(t, 1, topic.Factor(3))
-	require.Equal(t, plain.Describe(0, 0), topic.Describe(0, 0))
+	require.Equal(t, plain.Describe(0, Cluster{}), topic.Describe(0, Cluster{}))
 	require.Equal(t, plain.Pairs, Follow(topic.Pairs, topic.Config, topic.Config), "format 4 knows no factor")
 	for call, want := range map[string]int{"segment.ms=1": 1, FactorSetting + "= 4": 4, FactorSetting: 3} {
 		replaced, err := topic.Replace(editsOf(call))
@@ -139,7 +126,7 @@ func TestEveryDescribedSettingCanBeWrittenBack(t *testing.T) {
 	topic := Topic{Config: native{Keys: newest, RetainAge: time.Hour, RetainSize: 5, TombstoneAge: time.Minute, CompactionLag: time.Second}}
 	topic.Config.Compression = record.Zstd
 	var edits []Edit
-	for _, s := range topic.Describe(time.Hour, 0) {
+	for _, s := range topic.Describe(time.Hour, Cluster{}) {
 		edits = append(edits, Edit{Name: s.Name, Value: s.Value})
 	}
 	require.Len(t, edits, 37)
@@ -155,7 +142,7 @@ func requireSound(t *testing.T, topic Topic) {
 	require.NoError(t, c.Check())
 	require.Equal(t, topic.Pairs, FollowWithFactor(topic.Pairs, c, c))
 	shown := pairs{}
-	for _, s := range topic.Describe(c.RetainAge, 0) {
+	for _, s := range topic.Describe(c.RetainAge, Cluster{}) {
 		shown[s.Name] = s.Value
 	}
 	cleanup := policy(shown[cleanupPolicy])
@@ -185,10 +172,10 @@ func TestRandomCallsKeepBothKindsOfSettingsInStep(t *testing.T) {
 			case 1:
 				topic, _ = topic.Replace(edits)
 			default:
-				update := native{RetainAge: hours(), RetainSize: rng.Int64N(3), Keys: history + record.KeyMode(rng.IntN(2)), TombstoneAge: hours(), CompactionLag: hours()}
+				update := native{RetainAge: hours(), RetainSize: rng.Int64N(3) * 10 << 20, Keys: history + record.KeyMode(rng.IntN(2)), TombstoneAge: hours(), CompactionLag: hours()}
 				update.Compression = record.Compression(rng.IntN(2))
 				to := topic.Config.With(update, 1<<rng.IntN(9))
-				topic = Topic{to, FollowWithFactor(topic.Pairs, topic.Config, to)}
+				topic = Topic{to, FollowWithSize(topic.Pairs, topic.Config, to)}
 			}
 			requireSound(t, topic)
 			requireCompressionShown(t, topic)

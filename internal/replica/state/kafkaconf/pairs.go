@@ -1,6 +1,6 @@
 // Package kafkaconf maps Kafka's topic settings to logd's. A topic stores the pairs that Kafka's clients have given beside
 // its native settings, and the pairs never contradict those. Retention and compaction go by the native ones. The pairs
-// about sizes and timestamps have no native counterpart, and the leader applies them to new records.
+// about segments, the size of records and timestamps have no native counterpart, and the leader applies them.
 //
 // The state machine calls Follow, so its rules and the definitions are part of the format.
 package kafkaconf
@@ -102,8 +102,7 @@ func (p pairs) native() (c record.TopicConfig) {
 		c.RetainAge = max(durationOf(ms), time.Second)
 	}
 	if size, ok := p.number(retentionBytes); ok && size >= 0 {
-		// Kafka keeps at least the size, and logd at most. Without room for a batch, a cut could take the start of the newest one.
-		c.RetainSize = min(size, math.MaxInt64-record.MaxKafkaBatch) + record.MaxKafkaBatch
+		c.RetainSize = nativeSize(size)
 	}
 	if ms, ok := p.number(tombstoneMs); ok {
 		c.TombstoneAge = max(durationOf(ms), time.Second)
@@ -112,6 +111,12 @@ func (p pairs) native() (c record.TopicConfig) {
 		c.CompactionLag = durationOf(ms)
 	}
 	return c
+}
+
+// nativeSize returns the retain_size for a retention.bytes. Kafka keeps at least that size, and logd at most its own. Without room
+// for a batch, a cut could take the start of the newest one.
+func nativeSize(bytes int64) int64 {
+	return min(bytes, math.MaxInt64-record.MaxKafkaBatch) + record.MaxKafkaBatch
 }
 
 // durationOf rounds up to the seconds that the native API shows, so that nothing goes earlier than in Kafka.

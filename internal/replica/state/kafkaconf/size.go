@@ -40,6 +40,10 @@ func SizeLimitsOf(settings record.KafkaSettings) SizeLimits {
 	return SizeLimits{SentBatch: -1, LargeRecord: int(min(given, record.MaxLargeBytes))}
 }
 
+func hasLine(settings record.KafkaSettings, name string) bool {
+	return strings.HasPrefix(string(settings), name+"=") || strings.Contains(string(settings), "\n"+name+"=")
+}
+
 // numberIn returns the number that the settings have for a name, without parsing the others.
 func numberIn(settings record.KafkaSettings, name string) (n int64, ok bool) {
 	for line := range strings.SplitSeq(string(settings), "\n") {

@@ -1,0 +1,58 @@
+package kafkaconf
+
+import (
+	"cmp"
+	"slices"
+	"time"
+)
+
+// In Kafka, a topic that sets one limit keeps the broker's default for the other. In logd, a topic with any retention of its own
+// is exempt from both limits of the cluster. So a topic that Kafka's settings make exempt inherits the cluster's age.
+
+// Cluster is the cluster's retention. 0 is no limit.
+type Cluster struct {
+	Age  time.Duration
+	Size int64
+}
+
+// Under follows the Alter or Replace that has made t of from, and takes its edits. It returns t with the age that it has in a cluster.
+// For example, with a cluster's age of 30 days:
+//
+//	retention.bytes=1000000, or cleanup.policy=compact,delete   30 days
+//	retention.bytes=-1, if the cluster has a size               30 days; only an age of its own exempts it from that size
+//	cleanup.policy=compact                                      none
+//
+// A topic that had no age gets none, so the call deletes nothing that it does not name.
+func (t Topic) Under(c Cluster, from Topic, edits []Edit) Topic {
+	p := t.pairs()
+	if p[retentionMs] != "" || !p.policy(t.Config).deletes() {
+		return t
+	}
+	hadInherited := from.hasInheritedAge(c)
+	if hadInherited {
+		t.Config.RetainAge = 0
+	}
+	size, _ := p.number(retentionBytes)
+	editsRetention := slices.ContainsFunc(edits, func(e Edit) bool { return e.Name == retentionBytes || e.Name == retentionMs })
+	asksForDefault := from.Config.RetainAge > 0 && p.expectsDefaultAge()
+	switch {
+	case t.Config.RetainAge > 0:
+	case size < 0 && (editsRetention || hadInherited) && t.isLimitedBy(c):
+		t.Config.RetainAge = cmp.Or(c.Age, forever)
+	case t.Config.HasOwnRetention() && (!from.Config.HasOwnRetention() || hadInherited || asksForDefault):
+		t.Config.RetainAge = c.Age
+	}
+	return t
+}
+
+// expectsDefaultAge reports whether the pairs speak of retention, but leave the age to the broker.
+func (p pairs) expectsDefaultAge() bool {
+	return p[retentionMs] == "" && (p[retentionBytes] != "" || policy(p[cleanupPolicy]).deletes())
+}
+
+// hasInheritedAge reports whether the age of t is the cluster's, and Kafka's clients have given it none.
+func (t Topic) hasInheritedAge(c Cluster) bool {
+	return c.Age > 0 && t.Config.RetainAge == c.Age && !t.Config.AppendOnly && t.pairs().expectsDefaultAge()
+}
+
+func (t Topic) isLimitedBy(c Cluster) bool { return c.Size > 0 && !t.Config.HasOwnRetention() }
