@@ -145,6 +145,7 @@ func (w *world) checkNewRecords(t *topic, s *seenTopic) {
 		j.letter = r.letter
 		t.append(r)
 	}
+	w.checkRenewedTombstones(t, s)
 	w.checkTicks(t, s)
 	if s.Next != t.next() || s.Next-s.Undecided != t.stable() {
 		w.violation("wrong end", "topic %s ends at %d with %d undecided, not at %d with %d", t.name, s.Next, s.Undecided, t.next(), t.next()-t.stable())
