@@ -66,6 +66,8 @@ func DoubtsFormat(c record.TopicConfig, doubtfulBefore, revivedBefore record.Off
 // NeededFormat returns the format that c needs. The switch itself needs none.
 func (c Control) NeededFormat() int {
 	switch {
+	case c.Jump != nil:
+		return Format6
 	case c.CutChecks() != nil, c.Erase != nil && (c.Erase.Time != 0 || c.Erase.Searched != ""):
 		return Format5
 	case c.Consumer != nil && c.Consumer.Op == NoteDeleted:
@@ -85,6 +87,7 @@ func (c Control) NeededFormat() int {
 
 // NeededFormat returns the format that c needs.
 func (c *MirrorChange) NeededFormat() (format int) {
+	format = c.gapFormat()
 	for _, p := range c.Patterns {
 		format = max(format, needIf(Format5, c.Restore.IsSet), NameFormat(strings.ReplaceAll(p, "*", "x")))
 	}

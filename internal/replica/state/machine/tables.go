@@ -28,7 +28,15 @@ type section struct {
 
 // sections returns the tables, by number. Topics must be enabled.
 func (m *Machine) sections() []section {
-	return slices.Concat(m.topicSections(), m.topics.groupSections(), m.topics.transactionSections(), m.topics.erasureSections())
+	return slices.Concat(m.topicSections(), m.topics.groupSections(), m.topics.transactionSections(), m.topics.erasureSections(), m.topics.endSections())
+}
+
+func (s *topics) endSections() []section {
+	if s.Format < entry.Format6 {
+		return nil
+	}
+	check := func(e *formerEnd) error { return record.CheckTopic(e.name) }
+	return []section{{40, "former_ends", s.formerEnds, loader(s.formerEnds, check)}}
 }
 
 func (m *Machine) topicSections() []section {
@@ -89,6 +97,7 @@ var topicSchema = &table.Schema[uint64, Topic]{
 		row.Int(c, 17, &t.LargestPart)
 		c.String(30, (*string)(&t.DeletedQueues))
 		row.Message(c, 18, &t.Transactions, (*PartitionTransactions).fields)
+		row.Optional(c, 40, &t.Past, (*Past).fields)
 	},
 }
 
@@ -108,7 +117,7 @@ func (o *Origin) fields(c *row.Codec) {
 // restoreTopic checks and indexes a topic from a checkpoint of a log that ends at next.
 func (s *topics) restoreTopic(t *Topic, next record.Position) error {
 	hasNewName := record.CheckTopic(t.Name) == nil && s.ids[t.Name] == 0
-	fitsLog := t.ID != 0 && t.ID < s.NextID && t.PositionAfter <= next
+	fitsLog := t.ID != 0 && t.ID < s.NextID && t.PositionAfter <= next && t.Past.fits(t.Next)
 	lacksLink := t.Origin.ID != 0 && t.Origin.Link >= uint32(len(s.links))
 	if !hasNewName || !fitsLog || lacksLink {
 		return fmt.Errorf("topic %.140q", t.Name)
@@ -163,6 +172,8 @@ func (s *topics) fields(c *row.Codec) {
 	row.Int(c, 10, &s.changed)
 	row.Message(c, 11, &s.Outcomes, (*Outcomes).fields)
 	row.Int(c, 12, &s.erased.forgottenUntil)
+	row.Int(c, 40, &s.Jumps)
+	c.Bool(41, &s.owesJump)
 	c.Bool(17, &s.HasReportedStarts)
 }
 

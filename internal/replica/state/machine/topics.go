@@ -45,6 +45,7 @@ type Topic struct {
 	DeletedQueues record.QueueNames
 
 	Transactions PartitionTransactions
+	Past         *Past // nil unless a restore or a failover has touched it
 
 	// These follow from the queues, so no checkpoint has them. They are false before format 6.
 	HasQueues, HasDeadJobs bool
@@ -67,6 +68,7 @@ type Summary struct {
 	StateBytes int    // what topics, cursors and queues may take in a checkpoint of format 2
 	JobRows    int
 	Outcomes   Outcomes
+	Jumps      uint64 // how often all topics have jumped; see entry.Jump
 	// HasReportedStarts says that a Kafka client has asked where a partition begins. It is false before format 6.
 	HasReportedStarts bool
 }
@@ -98,7 +100,9 @@ type topics struct {
 	runSums      runSums
 	groups       *groups
 	transactions *transactions
-	erased       lastErasures // empty before format 5
+	erased       lastErasures                    // empty before format 5
+	formerEnds   *table.Table[string, formerEnd] // empty before format 6
+	owesJump     bool                            // a forced vote may have lost records, and the topics have yet to jump
 	// unnoted names the topics whose HasQueues or HasDeadJobs may be outdated. It is empty between entries.
 	unnoted []string
 	changed uint64 // with a bucket, the last entry that a restore point should have
@@ -109,6 +113,7 @@ func newTopics() *topics {
 		byID: table.New(topicSchema), consumers: table.New(consumerSchema), requestIDs: requestid.New(),
 		ids: make(map[string]uint64), floors: NewFloorIndex(), shares: make(map[uint64]usage), groups: newGroups(),
 		transactions: newTransactions(), erased: lastErasures{byName: table.New(lastErasureSchema)},
+		formerEnds: table.New(formerEndSchema),
 	}
 }
 

@@ -633,6 +633,8 @@ type MirrorTopic struct {
 	// The leader's configuration has a topic block of this name, so the topic cannot be deleted.
 	Declared bool           `protobuf:"varint,34,opt,name=declared,proto3" json:"declared,omitempty"`
 	Settings *TopicSettings `protobuf:"bytes,35,opt,name=settings,proto3" json:"settings,omitempty"`
+	// As in OffsetsResponse. No batch covers these offsets, and a stream announces the topic when it passes them. It needs format 6.
+	Gaps []uint64 `protobuf:"varint,60,rep,packed,name=gaps,proto3" json:"gaps,omitempty"`
 	// Protocol 5 has these in place of settings. Nodes send both, and only package apiconf needs to know.
 	RetainNanos        int64  `protobuf:"varint,5,opt,name=retain_nanos,json=retainNanos,proto3" json:"retain_nanos,omitempty"`
 	RetainBytes        int64  `protobuf:"varint,13,opt,name=retain_bytes,json=retainBytes,proto3" json:"retain_bytes,omitempty"`
@@ -862,6 +864,13 @@ func (x *MirrorTopic) GetDeclared() bool {
 func (x *MirrorTopic) GetSettings() *TopicSettings {
 	if x != nil {
 		return x.Settings
+	}
+	return nil
+}
+
+func (x *MirrorTopic) GetGaps() []uint64 {
+	if x != nil {
+		return x.Gaps
 	}
 	return nil
 }
@@ -1950,7 +1959,7 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\aversion\x18\x05 \x01(\x04R\aversion\x12\x18\n" +
 	"\areached\x18\x06 \x01(\x04R\areached\x12\x14\n" +
 	"\x05exact\x18\a \x01(\bR\x05exact\x12\x18\n" +
-	"\arestore\x18\b \x01(\bR\arestore\"\xe7\v\n" +
+	"\arestore\x18\b \x01(\bR\arestore\"\xfb\v\n" +
 	"\vMirrorTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x16\n" +
@@ -1981,7 +1990,8 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\x10has_transactions\x18  \x01(\bR\x0fhasTransactions\x12,\n" +
 	"\x04open\x18! \x03(\v2\x18.node.v1.OpenTransactionR\x04open\x12\x1a\n" +
 	"\bdeclared\x18\" \x01(\bR\bdeclared\x122\n" +
-	"\bsettings\x18# \x01(\v2\x16.node.v1.TopicSettingsR\bsettings\x12!\n" +
+	"\bsettings\x18# \x01(\v2\x16.node.v1.TopicSettingsR\bsettings\x12\x12\n" +
+	"\x04gaps\x18< \x03(\x04R\x04gaps\x12!\n" +
 	"\fretain_nanos\x18\x05 \x01(\x03R\vretainNanos\x12!\n" +
 	"\fretain_bytes\x18\r \x01(\x03R\vretainBytes\x12'\n" +
 	"\x0fkeep_unfinished\x18\x0e \x01(\bR\x0ekeepUnfinished\x12\x12\n" +

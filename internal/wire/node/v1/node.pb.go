@@ -1544,7 +1544,9 @@ type Batch struct {
 	// same first_offset and count. It may span several appends, and timestamp is that of the last.
 	Compressed []byte `protobuf:"bytes,6,opt,name=compressed,proto3" json:"compressed,omitempty"`
 	// With compressed: the position after the last record. Other topics' records may lie in between.
-	EndPosition   uint64 `protobuf:"varint,7,opt,name=end_position,json=endPosition,proto3" json:"end_position,omitempty"`
+	EndPosition uint64 `protobuf:"varint,7,opt,name=end_position,json=endPosition,proto3" json:"end_position,omitempty"`
+	// It is set for a gap, which has no count and takes no position: the offset after it.
+	GapEnd        uint64 `protobuf:"varint,8,opt,name=gap_end,json=gapEnd,proto3" json:"gap_end,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1624,6 +1626,13 @@ func (x *Batch) GetCompressed() []byte {
 func (x *Batch) GetEndPosition() uint64 {
 	if x != nil {
 		return x.EndPosition
+	}
+	return 0
+}
+
+func (x *Batch) GetGapEnd() uint64 {
+	if x != nil {
+		return x.GapEnd
 	}
 	return 0
 }
@@ -1954,6 +1963,8 @@ type BackupTopic struct {
 	// The backup has holes in place of their records, even if they are committed by the time it reads them.
 	Open     []*OpenTransaction `protobuf:"bytes,25,rep,name=open,proto3" json:"open,omitempty"`
 	Settings *TopicSettings     `protobuf:"bytes,27,opt,name=settings,proto3" json:"settings,omitempty"`
+	// As in OffsetsResponse. No batch covers these offsets. It needs export_version 6.
+	Gaps []uint64 `protobuf:"varint,60,rep,packed,name=gaps,proto3" json:"gaps,omitempty"`
 	// Protocol 5 has these in place of settings. Nodes send both, and only package apiconf needs to know.
 	RetainNanos        int64  `protobuf:"varint,5,opt,name=retain_nanos,json=retainNanos,proto3" json:"retain_nanos,omitempty"`
 	RetainBytes        int64  `protobuf:"varint,6,opt,name=retain_bytes,json=retainBytes,proto3" json:"retain_bytes,omitempty"`
@@ -2127,6 +2138,13 @@ func (x *BackupTopic) GetOpen() []*OpenTransaction {
 func (x *BackupTopic) GetSettings() *TopicSettings {
 	if x != nil {
 		return x.Settings
+	}
+	return nil
+}
+
+func (x *BackupTopic) GetGaps() []uint64 {
+	if x != nil {
+		return x.Gaps
 	}
 	return nil
 }
@@ -2457,7 +2475,9 @@ type OffsetsResponse struct {
 	Next    *uint64 `protobuf:"varint,4,opt,name=next,proto3,oneof" json:"next,omitempty"`
 	TopicId uint64  `protobuf:"varint,5,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
 	// As in log.v1.TopicOffsetsResponse.
-	Stable        *uint64 `protobuf:"varint,6,opt,name=stable,proto3,oneof" json:"stable,omitempty"`
+	Stable *uint64 `protobuf:"varint,6,opt,name=stable,proto3,oneof" json:"stable,omitempty"`
+	// As in log.v1.TopicOffsetsResponse: the first and the next offset of each gap.
+	Gaps          []uint64 `protobuf:"varint,10,rep,packed,name=gaps,proto3" json:"gaps,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2532,6 +2552,13 @@ func (x *OffsetsResponse) GetStable() uint64 {
 		return *x.Stable
 	}
 	return 0
+}
+
+func (x *OffsetsResponse) GetGaps() []uint64 {
+	if x != nil {
+		return x.Gaps
+	}
+	return nil
 }
 
 type WatchClusterRequest struct {
@@ -5361,7 +5388,7 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"decided_at\x18\v \x01(\x04R\tdecidedAtB\x0f\n" +
 	"\r_clean_offsetB\f\n" +
 	"\n" +
-	"_responsesJ\x04\b\x03\x10\x04J\x04\b\x04\x10\x05\"\xe9\x01\n" +
+	"_responsesJ\x04\b\x03\x10\x04J\x04\b\x04\x10\x05\"\x82\x02\n" +
 	"\x05Batch\x12!\n" +
 	"\ffirst_offset\x18\x01 \x01(\x04R\vfirstOffset\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\rR\x05count\x12\x18\n" +
@@ -5371,7 +5398,8 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\n" +
 	"compressed\x18\x06 \x01(\fR\n" +
 	"compressed\x12!\n" +
-	"\fend_position\x18\a \x01(\x04R\vendPositionB\v\n" +
+	"\fend_position\x18\a \x01(\x04R\vendPosition\x12\x17\n" +
+	"\agap_end\x18\b \x01(\x04R\x06gapEndB\v\n" +
 	"\t_position\"\x88\x01\n" +
 	"\x11PlanBackupRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x17\n" +
@@ -5402,7 +5430,7 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"partitions\x18\a \x01(\rR\n" +
 	"partitions\x120\n" +
 	"\x14compaction_lag_nanos\x18\b \x01(\x03R\x12compactionLagNanos\x12 \n" +
-	"\vcompression\x18\t \x01(\rR\vcompression\"\xc6\a\n" +
+	"\vcompression\x18\t \x01(\rR\vcompression\"\xda\a\n" +
 	"\vBackupTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x14\n" +
@@ -5423,7 +5451,8 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"keepsNulls\x12)\n" +
 	"\x10has_transactions\x18\x18 \x01(\bR\x0fhasTransactions\x12,\n" +
 	"\x04open\x18\x19 \x03(\v2\x18.node.v1.OpenTransactionR\x04open\x122\n" +
-	"\bsettings\x18\x1b \x01(\v2\x16.node.v1.TopicSettingsR\bsettings\x12!\n" +
+	"\bsettings\x18\x1b \x01(\v2\x16.node.v1.TopicSettingsR\bsettings\x12\x12\n" +
+	"\x04gaps\x18< \x03(\x04R\x04gaps\x12!\n" +
 	"\fretain_nanos\x18\x05 \x01(\x03R\vretainNanos\x12!\n" +
 	"\fretain_bytes\x18\x06 \x01(\x03R\vretainBytes\x12'\n" +
 	"\x0fkeep_unfinished\x18\a \x01(\bR\x0ekeepUnfinished\x12\x12\n" +
@@ -5454,14 +5483,16 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\x04time\x18\x01 \x01(\x03H\x00R\x04time\x88\x01\x01\x12\x1c\n" +
 	"\tpositions\x18\x02 \x01(\bR\tpositions\x12\x14\n" +
 	"\x05topic\x18\x03 \x01(\tR\x05topicB\a\n" +
-	"\x05_time\"\xd2\x01\n" +
+	"\x05_time\"\xe6\x01\n" +
 	"\x0fOffsetsResponse\x12\x16\n" +
 	"\x06lowest\x18\x01 \x01(\x04R\x06lowest\x12\x18\n" +
 	"\avisible\x18\x02 \x01(\x04R\avisible\x12\x1c\n" +
 	"\aat_time\x18\x03 \x01(\x04H\x00R\x06atTime\x88\x01\x01\x12\x17\n" +
 	"\x04next\x18\x04 \x01(\x04H\x01R\x04next\x88\x01\x01\x12\x19\n" +
 	"\btopic_id\x18\x05 \x01(\x04R\atopicId\x12\x1b\n" +
-	"\x06stable\x18\x06 \x01(\x04H\x02R\x06stable\x88\x01\x01B\n" +
+	"\x06stable\x18\x06 \x01(\x04H\x02R\x06stable\x88\x01\x01\x12\x12\n" +
+	"\x04gaps\x18\n" +
+	" \x03(\x04R\x04gapsB\n" +
 	"\n" +
 	"\b_at_timeB\a\n" +
 	"\x05_nextB\t\n" +

@@ -662,7 +662,9 @@ type TopicOffsetsResponse struct {
 	Now int64 `protobuf:"varint,5,opt,name=now,proto3" json:"now,omitempty"`
 	// It is set while a Kafka transaction has open records here, to the offset of the first. Readers wait there, so use it in
 	// place of next for the end of a range, and for a start at the end.
-	Stable        *uint64 `protobuf:"varint,6,opt,name=stable,proto3,oneof" json:"stable,omitempty"`
+	Stable *uint64 `protobuf:"varint,6,opt,name=stable,proto3,oneof" json:"stable,omitempty"`
+	// The ranges from lowest on that the partition has left out, since a restore or a failover may have lost their records.
+	Gaps          []*OffsetRange `protobuf:"bytes,10,rep,name=gaps,proto3" json:"gaps,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -739,6 +741,13 @@ func (x *TopicOffsetsResponse) GetStable() uint64 {
 	return 0
 }
 
+func (x *TopicOffsetsResponse) GetGaps() []*OffsetRange {
+	if x != nil {
+		return x.Gaps
+	}
+	return nil
+}
+
 type Topic struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -794,7 +803,9 @@ type Topic struct {
 	// The leader's `topics.protect` names the topic, so it refuses to delete it, to trim it, and to make it keep less.
 	Protected bool `protobuf:"varint,26,opt,name=protected,proto3" json:"protected,omitempty"`
 	// logd topic restore has not finished the topic, so its clients wait, and its figures may be those of a part.
-	Restoring     bool `protobuf:"varint,27,opt,name=restoring,proto3" json:"restoring,omitempty"`
+	Restoring bool `protobuf:"varint,27,opt,name=restoring,proto3" json:"restoring,omitempty"`
+	// How many of the offsets from lowest to next lie in gaps; see TopicOffsetsResponse.
+	GapOffsets    uint64 `protobuf:"varint,35,opt,name=gap_offsets,json=gapOffsets,proto3" json:"gap_offsets,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1016,6 +1027,13 @@ func (x *Topic) GetRestoring() bool {
 		return x.Restoring
 	}
 	return false
+}
+
+func (x *Topic) GetGapOffsets() uint64 {
+	if x != nil {
+		return x.GapOffsets
+	}
+	return 0
 }
 
 // TopicPreview says what retention by age would delete after a change, judging by the leader's
@@ -2270,17 +2288,19 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"\x13TopicOffsetsRequest\x12\x17\n" +
 	"\x04time\x18\x01 \x01(\x03H\x00R\x04time\x88\x01\x01\x12\x14\n" +
 	"\x05topic\x18\x02 \x01(\tR\x05topicB\a\n" +
-	"\x05_time\"\xc1\x01\n" +
+	"\x05_time\"\xea\x01\n" +
 	"\x14TopicOffsetsResponse\x12\x16\n" +
 	"\x06lowest\x18\x01 \x01(\x04R\x06lowest\x12\x12\n" +
 	"\x04next\x18\x02 \x01(\x04R\x04next\x12\x1c\n" +
 	"\aat_time\x18\x03 \x01(\x04H\x00R\x06atTime\x88\x01\x01\x12\x19\n" +
 	"\btopic_id\x18\x04 \x01(\x04R\atopicId\x12\x10\n" +
 	"\x03now\x18\x05 \x01(\x03R\x03now\x12\x1b\n" +
-	"\x06stable\x18\x06 \x01(\x04H\x01R\x06stable\x88\x01\x01B\n" +
+	"\x06stable\x18\x06 \x01(\x04H\x01R\x06stable\x88\x01\x01\x12'\n" +
+	"\x04gaps\x18\n" +
+	" \x03(\v2\x13.log.v1.OffsetRangeR\x04gapsB\n" +
 	"\n" +
 	"\b_at_timeB\t\n" +
-	"\a_stable\"\x9c\a\n" +
+	"\a_stable\"\xbd\a\n" +
 	"\x05Topic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x16\n" +
@@ -2315,7 +2335,9 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"\vcompression\x18\x18 \x01(\x0e2\x13.log.v1.CompressionR\vcompression\x12\x1c\n" +
 	"\tundecided\x18\x19 \x01(\x04R\tundecided\x12\x1c\n" +
 	"\tprotected\x18\x1a \x01(\bR\tprotected\x12\x1c\n" +
-	"\trestoring\x18\x1b \x01(\bR\trestoring\"\xb4\x01\n" +
+	"\trestoring\x18\x1b \x01(\bR\trestoring\x12\x1f\n" +
+	"\vgap_offsets\x18# \x01(\x04R\n" +
+	"gapOffsets\"\xb4\x01\n" +
 	"\fTopicPreview\x12%\n" +
 	"\x0eretain_seconds\x18\x01 \x01(\x04R\rretainSeconds\x12\x18\n" +
 	"\arecords\x18\x02 \x01(\x04R\arecords\x12%\n" +
@@ -2545,74 +2567,75 @@ var file_log_v1_topics_proto_depIdxs = []int32{
 	26, // 2: log.v1.TopicRecords.records:type_name -> log.v1.Record
 	27, // 3: log.v1.ProduceBatchResponse.placements:type_name -> log.v1.Placement
 	28, // 4: log.v1.TopicConsumeRequest.all_partitions:type_name -> log.v1.TopicRange
-	0,  // 5: log.v1.Topic.keys:type_name -> log.v1.KeyMode
-	10, // 6: log.v1.Topic.preview:type_name -> log.v1.TopicPreview
-	1,  // 7: log.v1.Topic.compression:type_name -> log.v1.Compression
-	9,  // 8: log.v1.ListTopicsResponse.topics:type_name -> log.v1.Topic
-	0,  // 9: log.v1.CreateTopicRequest.keys:type_name -> log.v1.KeyMode
-	1,  // 10: log.v1.CreateTopicRequest.compression:type_name -> log.v1.Compression
-	0,  // 11: log.v1.SetTopicRequest.keys:type_name -> log.v1.KeyMode
-	15, // 12: log.v1.SetTopicRequest.preview:type_name -> log.v1.TopicChange
-	1,  // 13: log.v1.SetTopicRequest.compression:type_name -> log.v1.Compression
-	0,  // 14: log.v1.TopicChange.keys:type_name -> log.v1.KeyMode
-	1,  // 15: log.v1.TopicChange.compression:type_name -> log.v1.Compression
-	9,  // 16: log.v1.DeleteTopicResponse.holds_most:type_name -> log.v1.Topic
-	20, // 17: log.v1.EraseRequest.ranges:type_name -> log.v1.OffsetRange
-	25, // 18: log.v1.GetErasureResponse.pending:type_name -> log.v1.PendingMember
-	24, // 19: log.v1.GetErasureResponse.dead_letters:type_name -> log.v1.DeadLetters
-	2,  // 20: log.v1.Topics.Produce:input_type -> log.v1.TopicProduceRequest
-	3,  // 21: log.v1.Topics.ProduceBatch:input_type -> log.v1.ProduceBatchRequest
-	2,  // 22: log.v1.Topics.ProduceStream:input_type -> log.v1.TopicProduceRequest
-	4,  // 23: log.v1.Topics.ProduceBatchStream:input_type -> log.v1.TopicRecords
-	6,  // 24: log.v1.Topics.Consume:input_type -> log.v1.TopicConsumeRequest
-	6,  // 25: log.v1.Topics.ConsumeStream:input_type -> log.v1.TopicConsumeRequest
-	7,  // 26: log.v1.Topics.GetOffsets:input_type -> log.v1.TopicOffsetsRequest
-	11, // 27: log.v1.Topics.ListTopics:input_type -> log.v1.ListTopicsRequest
-	13, // 28: log.v1.Topics.CreateTopic:input_type -> log.v1.CreateTopicRequest
-	14, // 29: log.v1.Topics.SetTopic:input_type -> log.v1.SetTopicRequest
-	16, // 30: log.v1.Topics.TrimTopic:input_type -> log.v1.TrimTopicRequest
-	17, // 31: log.v1.Topics.DeleteTopic:input_type -> log.v1.DeleteTopicRequest
-	19, // 32: log.v1.Topics.Erase:input_type -> log.v1.EraseRequest
-	22, // 33: log.v1.Topics.GetErasure:input_type -> log.v1.GetErasureRequest
-	29, // 34: log.v1.Topics.Commit:input_type -> log.v1.CommitRequest
-	30, // 35: log.v1.Topics.RewindCursor:input_type -> log.v1.RewindCursorRequest
-	31, // 36: log.v1.Topics.ListCursors:input_type -> log.v1.ListConsumersRequest
-	32, // 37: log.v1.Topics.DeleteCursor:input_type -> log.v1.DeleteCursorRequest
-	33, // 38: log.v1.Topics.Receive:input_type -> log.v1.ReceiveRequest
-	34, // 39: log.v1.Topics.Ack:input_type -> log.v1.AckRequest
-	34, // 40: log.v1.Topics.AckStream:input_type -> log.v1.AckRequest
-	35, // 41: log.v1.Topics.SetQueue:input_type -> log.v1.SetQueueRequest
-	31, // 42: log.v1.Topics.ListQueues:input_type -> log.v1.ListConsumersRequest
-	36, // 43: log.v1.Topics.DeleteQueue:input_type -> log.v1.DeleteQueueRequest
-	37, // 44: log.v1.Topics.Produce:output_type -> log.v1.ProduceResponse
-	5,  // 45: log.v1.Topics.ProduceBatch:output_type -> log.v1.ProduceBatchResponse
-	37, // 46: log.v1.Topics.ProduceStream:output_type -> log.v1.ProduceResponse
-	5,  // 47: log.v1.Topics.ProduceBatchStream:output_type -> log.v1.ProduceBatchResponse
-	38, // 48: log.v1.Topics.Consume:output_type -> log.v1.ConsumeResponse
-	38, // 49: log.v1.Topics.ConsumeStream:output_type -> log.v1.ConsumeResponse
-	8,  // 50: log.v1.Topics.GetOffsets:output_type -> log.v1.TopicOffsetsResponse
-	12, // 51: log.v1.Topics.ListTopics:output_type -> log.v1.ListTopicsResponse
-	9,  // 52: log.v1.Topics.CreateTopic:output_type -> log.v1.Topic
-	9,  // 53: log.v1.Topics.SetTopic:output_type -> log.v1.Topic
-	9,  // 54: log.v1.Topics.TrimTopic:output_type -> log.v1.Topic
-	18, // 55: log.v1.Topics.DeleteTopic:output_type -> log.v1.DeleteTopicResponse
-	21, // 56: log.v1.Topics.Erase:output_type -> log.v1.EraseResponse
-	23, // 57: log.v1.Topics.GetErasure:output_type -> log.v1.GetErasureResponse
-	39, // 58: log.v1.Topics.Commit:output_type -> log.v1.CommitResponse
-	40, // 59: log.v1.Topics.RewindCursor:output_type -> log.v1.Cursor
-	41, // 60: log.v1.Topics.ListCursors:output_type -> log.v1.ListCursorsResponse
-	42, // 61: log.v1.Topics.DeleteCursor:output_type -> log.v1.DeleteCursorResponse
-	43, // 62: log.v1.Topics.Receive:output_type -> log.v1.ReceiveResponse
-	44, // 63: log.v1.Topics.Ack:output_type -> log.v1.AckResponse
-	44, // 64: log.v1.Topics.AckStream:output_type -> log.v1.AckResponse
-	45, // 65: log.v1.Topics.SetQueue:output_type -> log.v1.Queue
-	46, // 66: log.v1.Topics.ListQueues:output_type -> log.v1.ListQueuesResponse
-	47, // 67: log.v1.Topics.DeleteQueue:output_type -> log.v1.DeleteQueueResponse
-	44, // [44:68] is the sub-list for method output_type
-	20, // [20:44] is the sub-list for method input_type
-	20, // [20:20] is the sub-list for extension type_name
-	20, // [20:20] is the sub-list for extension extendee
-	0,  // [0:20] is the sub-list for field type_name
+	20, // 5: log.v1.TopicOffsetsResponse.gaps:type_name -> log.v1.OffsetRange
+	0,  // 6: log.v1.Topic.keys:type_name -> log.v1.KeyMode
+	10, // 7: log.v1.Topic.preview:type_name -> log.v1.TopicPreview
+	1,  // 8: log.v1.Topic.compression:type_name -> log.v1.Compression
+	9,  // 9: log.v1.ListTopicsResponse.topics:type_name -> log.v1.Topic
+	0,  // 10: log.v1.CreateTopicRequest.keys:type_name -> log.v1.KeyMode
+	1,  // 11: log.v1.CreateTopicRequest.compression:type_name -> log.v1.Compression
+	0,  // 12: log.v1.SetTopicRequest.keys:type_name -> log.v1.KeyMode
+	15, // 13: log.v1.SetTopicRequest.preview:type_name -> log.v1.TopicChange
+	1,  // 14: log.v1.SetTopicRequest.compression:type_name -> log.v1.Compression
+	0,  // 15: log.v1.TopicChange.keys:type_name -> log.v1.KeyMode
+	1,  // 16: log.v1.TopicChange.compression:type_name -> log.v1.Compression
+	9,  // 17: log.v1.DeleteTopicResponse.holds_most:type_name -> log.v1.Topic
+	20, // 18: log.v1.EraseRequest.ranges:type_name -> log.v1.OffsetRange
+	25, // 19: log.v1.GetErasureResponse.pending:type_name -> log.v1.PendingMember
+	24, // 20: log.v1.GetErasureResponse.dead_letters:type_name -> log.v1.DeadLetters
+	2,  // 21: log.v1.Topics.Produce:input_type -> log.v1.TopicProduceRequest
+	3,  // 22: log.v1.Topics.ProduceBatch:input_type -> log.v1.ProduceBatchRequest
+	2,  // 23: log.v1.Topics.ProduceStream:input_type -> log.v1.TopicProduceRequest
+	4,  // 24: log.v1.Topics.ProduceBatchStream:input_type -> log.v1.TopicRecords
+	6,  // 25: log.v1.Topics.Consume:input_type -> log.v1.TopicConsumeRequest
+	6,  // 26: log.v1.Topics.ConsumeStream:input_type -> log.v1.TopicConsumeRequest
+	7,  // 27: log.v1.Topics.GetOffsets:input_type -> log.v1.TopicOffsetsRequest
+	11, // 28: log.v1.Topics.ListTopics:input_type -> log.v1.ListTopicsRequest
+	13, // 29: log.v1.Topics.CreateTopic:input_type -> log.v1.CreateTopicRequest
+	14, // 30: log.v1.Topics.SetTopic:input_type -> log.v1.SetTopicRequest
+	16, // 31: log.v1.Topics.TrimTopic:input_type -> log.v1.TrimTopicRequest
+	17, // 32: log.v1.Topics.DeleteTopic:input_type -> log.v1.DeleteTopicRequest
+	19, // 33: log.v1.Topics.Erase:input_type -> log.v1.EraseRequest
+	22, // 34: log.v1.Topics.GetErasure:input_type -> log.v1.GetErasureRequest
+	29, // 35: log.v1.Topics.Commit:input_type -> log.v1.CommitRequest
+	30, // 36: log.v1.Topics.RewindCursor:input_type -> log.v1.RewindCursorRequest
+	31, // 37: log.v1.Topics.ListCursors:input_type -> log.v1.ListConsumersRequest
+	32, // 38: log.v1.Topics.DeleteCursor:input_type -> log.v1.DeleteCursorRequest
+	33, // 39: log.v1.Topics.Receive:input_type -> log.v1.ReceiveRequest
+	34, // 40: log.v1.Topics.Ack:input_type -> log.v1.AckRequest
+	34, // 41: log.v1.Topics.AckStream:input_type -> log.v1.AckRequest
+	35, // 42: log.v1.Topics.SetQueue:input_type -> log.v1.SetQueueRequest
+	31, // 43: log.v1.Topics.ListQueues:input_type -> log.v1.ListConsumersRequest
+	36, // 44: log.v1.Topics.DeleteQueue:input_type -> log.v1.DeleteQueueRequest
+	37, // 45: log.v1.Topics.Produce:output_type -> log.v1.ProduceResponse
+	5,  // 46: log.v1.Topics.ProduceBatch:output_type -> log.v1.ProduceBatchResponse
+	37, // 47: log.v1.Topics.ProduceStream:output_type -> log.v1.ProduceResponse
+	5,  // 48: log.v1.Topics.ProduceBatchStream:output_type -> log.v1.ProduceBatchResponse
+	38, // 49: log.v1.Topics.Consume:output_type -> log.v1.ConsumeResponse
+	38, // 50: log.v1.Topics.ConsumeStream:output_type -> log.v1.ConsumeResponse
+	8,  // 51: log.v1.Topics.GetOffsets:output_type -> log.v1.TopicOffsetsResponse
+	12, // 52: log.v1.Topics.ListTopics:output_type -> log.v1.ListTopicsResponse
+	9,  // 53: log.v1.Topics.CreateTopic:output_type -> log.v1.Topic
+	9,  // 54: log.v1.Topics.SetTopic:output_type -> log.v1.Topic
+	9,  // 55: log.v1.Topics.TrimTopic:output_type -> log.v1.Topic
+	18, // 56: log.v1.Topics.DeleteTopic:output_type -> log.v1.DeleteTopicResponse
+	21, // 57: log.v1.Topics.Erase:output_type -> log.v1.EraseResponse
+	23, // 58: log.v1.Topics.GetErasure:output_type -> log.v1.GetErasureResponse
+	39, // 59: log.v1.Topics.Commit:output_type -> log.v1.CommitResponse
+	40, // 60: log.v1.Topics.RewindCursor:output_type -> log.v1.Cursor
+	41, // 61: log.v1.Topics.ListCursors:output_type -> log.v1.ListCursorsResponse
+	42, // 62: log.v1.Topics.DeleteCursor:output_type -> log.v1.DeleteCursorResponse
+	43, // 63: log.v1.Topics.Receive:output_type -> log.v1.ReceiveResponse
+	44, // 64: log.v1.Topics.Ack:output_type -> log.v1.AckResponse
+	44, // 65: log.v1.Topics.AckStream:output_type -> log.v1.AckResponse
+	45, // 66: log.v1.Topics.SetQueue:output_type -> log.v1.Queue
+	46, // 67: log.v1.Topics.ListQueues:output_type -> log.v1.ListQueuesResponse
+	47, // 68: log.v1.Topics.DeleteQueue:output_type -> log.v1.DeleteQueueResponse
+	45, // [45:69] is the sub-list for method output_type
+	21, // [21:45] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_log_v1_topics_proto_init() }
