@@ -128,6 +128,8 @@ type Binding struct {
 
 	Tombstones SourceTombstones // from format 5 on
 	Gaps       record.Gaps      // in the source; from format 6 on
+	// AwaitsQueues says that the source has queues, and the copy has none. It needs format 6.
+	AwaitsQueues bool
 }
 
 // SourceKeys has the offsets of the source's manifest.Compaction that a copy needs. A zero changes nothing.

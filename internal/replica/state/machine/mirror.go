@@ -43,6 +43,9 @@ type Origin struct {
 	Lowest   record.Offset // see entry.Settle
 	Clean    record.Offset // the source's clean offset when the copy was last empty (K2)
 	Through  record.Offset // below it, the copy may lack records whose replacements have yet to come
+
+	// AwaitsQueues says that the source has queues, which have yet to be copied. It needs format 6.
+	AwaitsQueues bool
 }
 
 // IsCopy reports whether a mirror owns the topic with its cursors and queues.
