@@ -146,7 +146,9 @@ type Part struct {
 	//	*Part_At
 	//	*Part_DelayMs
 	//	*Part_Priority
-	Due           isPart_Due `protobuf_oneof:"due"`
+	Due isPart_Due `protobuf_oneof:"due"`
+	// The part is a write to a key, which does not create its topic. v0.5.0 ignores it.
+	ByKey         bool `protobuf:"varint,14,opt,name=by_key,json=byKey,proto3" json:"by_key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -283,6 +285,13 @@ func (x *Part) GetPriority() uint32 {
 		}
 	}
 	return 0
+}
+
+func (x *Part) GetByKey() bool {
+	if x != nil {
+		return x.ByKey
+	}
+	return false
 }
 
 type isPart_Due interface {
@@ -5262,7 +5271,7 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\x0efirst_sequence\x18\x03 \x01(\x04R\rfirstSequence\x12\x14\n" +
 	"\x05count\x18\x04 \x01(\rR\x05count\x12 \n" +
 	"\vtraceparent\x18\a \x01(\tR\vtraceparent\x12#\n" +
-	"\x05parts\x18\b \x03(\v2\r.node.v1.PartR\x05partsJ\x04\b\x05\x10\x06J\x04\b\x06\x10\a\"\xa3\x03\n" +
+	"\x05parts\x18\b \x03(\v2\r.node.v1.PartR\x05partsJ\x04\b\x05\x10\x06J\x04\b\x06\x10\a\"\xba\x03\n" +
 	"\x04Part\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\rR\x05count\x12\x18\n" +
@@ -5278,7 +5287,8 @@ const file_node_v1_node_proto_rawDesc = "" +
 	" \x01(\v2\x13.node.v1.KafkaBatchR\x05kafka\x12\x10\n" +
 	"\x02at\x18\v \x01(\x03H\x00R\x02at\x12\x1b\n" +
 	"\bdelay_ms\x18\f \x01(\x04H\x00R\adelayMs\x12\x1c\n" +
-	"\bpriority\x18\r \x01(\rH\x00R\bpriorityB\x05\n" +
+	"\bpriority\x18\r \x01(\rH\x00R\bpriority\x12\x15\n" +
+	"\x06by_key\x18\x0e \x01(\bR\x05byKeyB\x05\n" +
 	"\x03dueB\x12\n" +
 	"\x10_expected_offsetB\f\n" +
 	"\n" +

@@ -49,7 +49,7 @@ type KeysClient interface {
 	ReadRange(ctx context.Context, in *ReadKeyRangeRequest, opts ...grpc.CallOption) (*ReadKeyResponse, error)
 	// Append writes to one or more keys, in one or more topics: all of them or none. If a condition
 	// does not hold, it returns CONFLICT. To make a retry idempotent, send the metadata
-	// `logd-request-id`.
+	// `logd-request-id`. A part with a key creates no topic: it gets KEYS_DISABLED instead.
 	Append(ctx context.Context, in *AppendKeysRequest, opts ...grpc.CallOption) (*AppendKeysResponse, error)
 	// Delete appends a tombstone. The key's earlier records leave Get and Read at once, and the
 	// topic with its next compaction. The key need not exist.
@@ -143,7 +143,7 @@ type KeysServer interface {
 	ReadRange(context.Context, *ReadKeyRangeRequest) (*ReadKeyResponse, error)
 	// Append writes to one or more keys, in one or more topics: all of them or none. If a condition
 	// does not hold, it returns CONFLICT. To make a retry idempotent, send the metadata
-	// `logd-request-id`.
+	// `logd-request-id`. A part with a key creates no topic: it gets KEYS_DISABLED instead.
 	Append(context.Context, *AppendKeysRequest) (*AppendKeysResponse, error)
 	// Delete appends a tombstone. The key's earlier records leave Get and Read at once, and the
 	// topic with its next compaction. The key need not exist.
