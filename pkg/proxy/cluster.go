@@ -43,8 +43,8 @@ func (p *Proxy) saveClusterID(ctx context.Context) error {
 	return nil
 }
 
-// writeClusterID stores a cluster's uuid. A running proxy stays with one cluster, and an operator restarts it to serve
-// another. Processes also restart for other reasons, so writeClusterID warns if the cluster has changed.
+// writeClusterID stores a cluster's uuid. The next start serves only that cluster or one that continues it, unless
+// cluster_id names another.
 func (p *Proxy) writeClusterID(id string) {
 	before := readClusterID(p.cfg.DataDir)
 	if p.cfg.DataDir == "" || before == id {
@@ -53,7 +53,7 @@ func (p *Proxy) writeClusterID(id string) {
 	// A corrupt file must not tell the operator that the offsets of all clients are invalid.
 	if before != "" && !control.IsCorruptCopy(before, id) {
 		p.formerClusterID.Store(&before)
-		p.log.Warn("this is another cluster than before the restart: it has other records, so offsets and positions from the former cluster are not valid in it",
+		p.log.Warn("this is another cluster than before the restart: it may lack records of the former cluster, whose positions are not valid in it",
 			"cluster", id, "former", before)
 		p.events.Addf("another_cluster", events.Warning, "",
 			"this is another cluster than before the restart: the former cluster was %s", before)

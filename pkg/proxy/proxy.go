@@ -118,6 +118,7 @@ type Proxy struct {
 	tlsSources []*tlsconf.Source // upstream.tls, and listener.tls if there is one
 	revoked    *revoked.File     // nil without revoked_file
 
+	storedClusterID string                 // what data_dir had at the start
 	formerClusterID atomic.Pointer[string] // see formerCluster
 
 	leaderTimeout time.Duration // drainLeaderTimeout, except in tests
@@ -216,9 +217,10 @@ func Open(cfg config.Proxy, deps Deps) (_ *Proxy, err error) {
 	if !cfg.Listener.IsAuthenticated() {
 		principal = cmp.Or(cfg.Principal, up.Identity().Name)
 	}
+	p.storedClusterID = readClusterID(cfg.DataDir)
 	p.control, err = control.New(control.Config{
 		Sources: sources, Pool: p.pool, Holder: p.holder, Policy: policy, MaxLag: uint64(max(cfg.Consume.MaxLag, 0)),
-		ClusterID: strings.ToLower(cfg.ClusterID), AvoidSlow: cfg.Consume.AvoidSlow,
+		ClusterID: strings.ToLower(cfg.ClusterID), FormerID: p.storedClusterID, AvoidSlow: cfg.Consume.AvoidSlow,
 		Zone: cfg.Zone, Principal: principal, Logger: p.log.Named("control"), Registerer: reg, Events: p.events,
 	})
 	if err != nil {

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -320,7 +321,8 @@ func (p *Proxy) clusterRemark() string {
 	if p.cfg.ClusterID != "" {
 		return fmt.Sprintf(" (nodes that respond are of cluster %s, and cluster_id pins this proxy to %s)", st.OtherID, st.ClusterID)
 	}
-	return fmt.Sprintf(" (nodes that respond are of cluster %s, and this proxy serves %s until it is restarted)", st.OtherID, st.ClusterID)
+	return fmt.Sprintf(" (nodes that respond are of cluster %s, and this proxy serves %s. A restart moves it to a restored cluster or a standby; "+
+		"for a new cluster, whose offsets mean other records, also set cluster_id to %[1]s)", st.OtherID, cmp.Or(st.ClusterID, p.storedClusterID))
 }
 
 // NotReady returns the reasons why the proxy can serve nothing now, or none if it is ready. Without a leader, the

@@ -131,8 +131,8 @@ func TestWipedFirstNodeFormsNoSecondCluster(t *testing.T) {
 
 // Every node loses all its data, and they form a new cluster while a proxy remembers the old one. The proxy
 // neither sends its clients' records to the new cluster, nor serves that cluster's records as the old log.
-// Clients are told to wait, and operators are told why. After a restart the proxy serves the new cluster, and
-// reports that too.
+// Clients are told to wait, and operators are told why. A restart changes nothing, until the
+// operator names the new cluster.
 func TestProxyRefusesAReplacedCluster(t *testing.T) {
 	t.Parallel()
 	w := prepare(t, nil, withLongHeartbeat)
@@ -198,8 +198,20 @@ func TestProxyRefusesAReplacedCluster(t *testing.T) {
 	require.Equal(t, "of the second", string(got[0].GetValue()))
 	require.EqualValues(t, 1, w.stats(leader).GetVisible(), "nothing else was appended")
 
-	// An operator restarts the proxy.
+	_, err = harness.Get(w.ctx, "http://"+w.proxy.Admin+"/healthz")
+	require.NoError(t, err, "a supervisor must not restart the proxy into an empty cluster")
+
 	require.NoError(t, w.proxy.Kill())
+	require.NoError(t, w.proxy.Start())
+	w.until("the restarted proxy refuses the cluster", func() error {
+		_, err := harness.Get(w.ctx, "http://"+w.proxy.Admin+"/readyz")
+		if err == nil || !strings.Contains(err.Error(), "set cluster_id to "+second) {
+			return errors.Join(errors.New("no refusal"), err)
+		}
+		return nil
+	})
+	require.NoError(t, w.proxy.Kill())
+	w.proxy.Env = append(w.proxy.Env, "LOGPROXY_CLUSTER_ID="+second)
 	require.NoError(t, w.proxy.Start())
 	require.NoError(t, w.ProxyReady(w.ctx, w.proxy))
 	w.logs(w.proxy.Process, `\[WARN\].*another cluster than before the restart.*cluster=`+second+` former=`+first)

@@ -239,6 +239,11 @@ func (s *Status) clusterView(positions bool, denial string) *nodev1.ClusterView 
 		Topics: s.Catalog.IsEnabled(), Format: uint32(s.Catalog.Format()),
 		Protocol: protocol.Current, BucketWaits: new(s.BucketWaits()), Version: s.Version,
 	}
+	for _, link := range s.Catalog.Links() {
+		if !link.IsRestore {
+			view.LinkedClusterIds = append(view.LinkedClusterIds, link.Peer)
+		}
+	}
 	if s.DiskFree != nil {
 		view.DiskFreeBytes = new(s.DiskFree())
 	}

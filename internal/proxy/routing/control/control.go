@@ -29,6 +29,9 @@ type Config struct {
 
 	// ClusterID is the uuid of the cluster to serve. Empty: the first one that a node reports.
 	ClusterID string
+	// FormerID is the uuid of the cluster that the proxy served before its start. Without a ClusterID, only that cluster
+	// or one that continues it is served. Empty: any.
+	FormerID string
 	// Zone is the proxy's availability zone, whose followers reads prefer. Empty: none.
 	Zone string
 	// Principal is the principal of all clients, whose permissions the nodes report on. Empty: each client has its own.

@@ -35,6 +35,8 @@ type link struct {
 	otherCluster string
 	// otherName is the name of the node of otherCluster.
 	otherName string
+	// isSuccessor says that otherCluster continues ours, so that the proxy may serve it after a restart.
+	isSuccessor bool
 }
 
 // isBroken reports whether a call on the link would fail at once.

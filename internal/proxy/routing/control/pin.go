@@ -1,9 +1,11 @@
 package control
 
 import (
+	"slices"
 	"time"
 
 	"github.com/logd-io/logd/internal/base/syntax"
+	"github.com/logd-io/logd/internal/wire/lineage"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/pkg/discovery"
 )
@@ -14,6 +16,14 @@ const maxCorruptDigits = 4
 
 // IsCorruptCopy reports whether two cluster uuids differ, but too little to belong to two clusters.
 func IsCorruptCopy(a, b string) bool { return a != b && syntax.Distance(a, b) <= maxCorruptDigits }
+
+// continues reports whether v's cluster has the records of the cluster former: it is that one, was restored or rebuilt from it,
+// or is its standby. In any other cluster, the offsets that clients remember would mean other records.
+func continues(v *nodev1.ClusterView, former string) bool {
+	isRelated := func(id string) bool { return lineage.AreRelated(id, former) || IsCorruptCopy(id, former) }
+	cannotTell := v.Protocol == 0 // protocol 5 names no links, and gives a restored cluster an unrelated uuid
+	return cannotTell || isRelated(v.ClusterId) || slices.ContainsFunc(v.LinkedClusterIds, isRelated)
+}
 
 // confirmsCluster reports whether v's node has been in contact with a leader. Its peers refuse a node whose uuid is
 // corrupt, so such a node has not.

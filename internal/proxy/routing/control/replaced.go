@@ -9,8 +9,8 @@ import (
 // enoughForeignNodes is the number of nodes that can replace a cluster of any size. A restore may shrink a cluster.
 const enoughForeignNodes = 3
 
-// replacement returns the uuid of a cluster that has replaced the pinned one, or "". No node of the pinned cluster
-// may respond, and the other cluster needs as many nodes as a majority of the pinned one. The bar is high because a
+// replacement returns the uuid of a cluster that continues the pinned one and has replaced it, or "". No node of
+// the pinned cluster may respond, and the other cluster needs as many nodes as a majority of the pinned one. The bar is high because a
 // supervisor then restarts the proxy into the other cluster, which a stray node during an outage must not cause.
 func (l *loop) replacement(ms []*member) string {
 	if slices.ContainsFunc(ms, func(m *member) bool { return m.identified }) {
@@ -33,12 +33,12 @@ func (l *loop) replacement(ms []*member) string {
 	return found
 }
 
-// foreignNodes returns the names of the responding nodes of other clusters, by cluster. A node that responds at
+// foreignNodes returns the names of the responding nodes of the pinned cluster's successors, by cluster. A node that responds at
 // several addresses counts once.
 func (l *loop) foreignNodes(ms []*member) map[string][]string {
 	names := map[string][]string{}
 	add := func(k *link) {
-		if k != nil && k.otherCluster != "" && !slices.Contains(names[k.otherCluster], k.otherName) {
+		if k != nil && k.otherCluster != "" && k.isSuccessor && !slices.Contains(names[k.otherCluster], k.otherName) {
 			names[k.otherCluster] = append(names[k.otherCluster], k.otherName)
 		}
 	}

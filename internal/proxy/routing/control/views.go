@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/logd-io/logd/internal/base/observe/events"
@@ -25,6 +26,7 @@ func (l *loop) onView(k *link, v *nodev1.ClusterView) {
 	if l.isForeign(v) {
 		k.otherCluster = v.ClusterId
 		k.otherName = upstream.Name(v.NodeId)
+		k.isSuccessor = continues(v, l.expectedCluster())
 	}
 	switch {
 	case m != nil:
@@ -94,16 +96,25 @@ func (l *loop) detectRewind(m *member, v *nodev1.ClusterView) {
 	m.term = max(m.term, v.Term)
 }
 
-// isForeign reports whether v names a cluster other than the pinned one.
+// expectedCluster returns the pinned cluster or, until there is one, the cluster from before the start.
+func (l *loop) expectedCluster() string { return cmp.Or(l.cluster, l.c.cfg.FormerID) }
+
+// isForeign reports whether v names a cluster that the proxy must not serve.
 func (l *loop) isForeign(v *nodev1.ClusterView) bool {
-	return v.ClusterId != "" && l.cluster != "" && v.ClusterId != l.cluster
+	switch former := l.c.cfg.FormerID; {
+	case v.ClusterId == "":
+		return false
+	case l.cluster == "":
+		return former != "" && !continues(v, former)
+	}
+	return v.ClusterId != l.cluster
 }
 
 // identityMismatch returns why view v, expected from node id, must be ignored. It returns "" if v is valid.
 func (l *loop) identityMismatch(id string, v *nodev1.ClusterView) string {
 	switch {
 	case l.isForeign(v):
-		return "it belongs to cluster " + v.ClusterId + ", not " + l.cluster
+		return "it belongs to cluster " + v.ClusterId + ", not " + l.expectedCluster()
 	case v.NodeId != id && v.ClusterId == "" && upstream.Name(v.NodeId) == upstream.Name(id):
 		return "it calls itself " + v.NodeId + ": it is back without its data, and logd members says what to do"
 	case v.NodeId != id:

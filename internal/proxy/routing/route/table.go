@@ -1,6 +1,7 @@
 package route
 
 import (
+	"cmp"
 	"context"
 
 	"google.golang.org/grpc"
@@ -33,6 +34,8 @@ type LongRunningOption struct{ grpc.EmptyCallOption }
 type Spec struct {
 	// ClusterID is the uuid of the cluster that the table describes. It is empty while no cluster is known.
 	ClusterID string
+	// FormerID is the uuid of the cluster that the proxy served before its start, or empty.
+	FormerID string
 	// OtherID is set if only nodes of another cluster respond. It is the uuid of that cluster.
 	OtherID string
 	// TooOld is set if every node that has told its protocol is too old. The table then has no leader and no followers.
@@ -93,7 +96,7 @@ func newPicker(policy balance.Policy, nodes []Upstream) balance.Picker {
 // then too old, or of another cluster, which only another proxy, or this one after a restart, can serve.
 func (t *Table) Refusal() error {
 	if t.OtherID != "" {
-		return apierr.OtherCluster{Served: t.ClusterID, Found: t.OtherID}
+		return apierr.OtherCluster{Served: cmp.Or(t.ClusterID, t.FormerID), Found: t.OtherID}
 	}
 	return t.TooOld
 }
