@@ -16,8 +16,8 @@ type Proxy struct {
 	Name string `hcl:"name,optional"`
 	// The cluster's name, as in the certificate. Empty: read from there.
 	Cluster string `hcl:"cluster,optional"`
-	// The id of the only cluster to serve, a UUID. A restored cluster has a new id. Empty: the first cluster that
-	// responds after each start.
+	// The id of the only cluster to serve, a UUID. A restored cluster has a new id. Empty: the cluster from before
+	// the start, if data_dir has its id, or one that was restored or mirrored from it. Otherwise the first that responds.
 	ClusterID string `hcl:"cluster_id,optional"`
 
 	// Roles for standard SPIFFE ids, like "proxy=spiffe://example.org/ns/*/sa/*": docs/ops/security.md. Empty: such
@@ -149,7 +149,7 @@ type Admin struct {
 	TLS bool `hcl:"tls,optional"`
 	// Serve /debug/pprof.
 	PProf bool `hcl:"pprof,optional"`
-	// Show the newest records on the admin page. Unset: only if the page has no tls and the listener is
+	// Show the newest records on the admin page. Unset: only if the page has no tls and the listener serves HTTP over
 	// plaintext TCP without tokens.
 	Tail *bool `hcl:"tail,optional"`
 	// What /metrics exports: "all", or "lean" for large fleets of sidecars. The lean set has what the shipped alerts
@@ -288,7 +288,7 @@ func (c *Proxy) Sources() []Discovery {
 // IsTailShown returns whether the admin page shows the newest records. The proxy reads them as c.Principal if that is
 // set and the listener is plaintext, and otherwise under its own name.
 //
-// By default, the page shows records only if the listener is plaintext TCP and the page has no TLS. Both are then on
+// By default, the page shows records only if the listener has HTTP on plaintext TCP and the page has no TLS. Both are then on
 // loopback, so any user who can open the page can read the records anyway. A unix socket is protected by its owner and
 // mode, and other listeners by certificates or tokens; the page would bypass that protection.
 func (c *Proxy) IsTailShown() bool {
@@ -296,7 +296,7 @@ func (c *Proxy) IsTailShown() bool {
 		return *c.Admin.Tail
 	}
 	network, _ := c.Listener.Network()
-	return network == "tcp" && !c.Listener.IsAuthenticated() && !c.Admin.TLS
+	return network == "tcp" && c.Listener.HTTP && !c.Listener.IsAuthenticated() && !c.Admin.TLS
 }
 
 // HasGossip returns whether the proxy joins gossip.

@@ -26,6 +26,8 @@ func (p *Proxy) newPage() (*adminpage.Page, error) {
 		conf.Tail = &adminpage.Tail{
 			Bounds: p.boundsForPage,
 			Read:   p.readForPage,
+
+			RequiredHeader: p.cfg.Listener.RequireHeader,
 		}
 	}
 	return adminpage.New(conf)

@@ -86,6 +86,9 @@ func TestTailIsShownByDefaultOnlyIfAllViewersMayRead(t *testing.T) {
 	c.Admin.Tail = &no
 	require.False(t, c.IsTailShown())
 	c.Admin.Tail = nil
+	c.Listener.HTTP = false
+	require.False(t, c.IsTailShown(), "a program that fetches URLs cannot use the listener")
+	c.Listener.HTTP = true
 	c.Admin.TLS = true
 	require.False(t, c.IsTailShown(), "viewers of the page may lack access to the listener")
 	c.Admin.TLS = false
@@ -102,4 +105,25 @@ func TestTailIsShownByDefaultOnlyIfAllViewersMayRead(t *testing.T) {
 	require.Contains(t, body, "tail")
 	c.Admin.Tail = &yes
 	require.True(t, c.IsTailShown())
+}
+
+func TestTheTailNeedsTheListenersHeader(t *testing.T) {
+	ca := tlstest.NewCA(t, cluster)
+	c := conf(t, ca, startNode(t, ca))
+	c.Listener.RequireHeader = "Logd-Client"
+	p := run(t, c)
+	p.awaitReady(t)
+	for header, want := range map[[2]string]int{
+		{"Accept", "*/*"}:                 http.StatusForbidden,
+		{"Logd-Client", "shop"}:           http.StatusOK,
+		{"Sec-Fetch-Site", "same-origin"}: http.StatusOK,
+	} {
+		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+p.AdminAddr()+"/api/tail", nil)
+		require.NoError(t, err)
+		req.Header.Set(header[0], header[1])
+		resp, err := http.DefaultClient.Do(req)
+		require.NoError(t, err)
+		require.NoError(t, resp.Body.Close())
+		require.Equal(t, want, resp.StatusCode, header)
+	}
 }

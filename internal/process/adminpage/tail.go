@@ -31,6 +31,8 @@ type Tail struct {
 	Bounds func() (id uint64, lowest, next record.Offset)
 	// Read reads one record. An error other than ErrGone is shown to the viewer.
 	Read func(ctx context.Context, offset record.Offset) (Record, error)
+	// RequiredHeader is a header that every request needs, except those of the page itself. Empty: none.
+	RequiredHeader string
 }
 
 // Record is a record to show.
@@ -106,6 +108,11 @@ func (p *Page) tail(w http.ResponseWriter, r *http.Request) {
 			why = "records are not shown here"
 		}
 		http.Error(w, why, http.StatusNotFound)
+		return
+	}
+	// A program that fetches URLs for its users must not get here what the listener for clients refuses it.
+	if name := p.cfg.Tail.RequiredHeader; name != "" && r.Header.Get(name) == "" && r.Header.Get("Sec-Fetch-Site") != "same-origin" {
+		http.Error(w, "this proxy requires the header "+name+", with any value", http.StatusForbidden)
 		return
 	}
 	s, leave := p.openStream(w, p.tails)
