@@ -103,15 +103,14 @@ func TestBucketOutageDelaysOnlyAnEmptyLog(t *testing.T) {
 		testutil.Bubble(t, func(t *testing.T) {
 			away := func(c *replica.Config) { c.Bucket.Store.(*buckettest.Memory).SetFault(failsAfter(hang)) }
 			b := bootBucket(t, 1, buckettest.New("s3://b/logd"), away)
-			time.Sleep(9 * time.Second)
+			time.Sleep(time.Minute)
 			b.requireEmptyLogError("first looks for a restore point")
+			b.restartWith(func(c *replica.Config) { c.Bucket.Store.(*buckettest.Memory).SetFault(nil) }, b.up()...)
 			time.Sleep(2 * time.Second)
 			require.Empty(t, b.leader().r.View().EmptyLog)
 			b.grow()
 			b.restartWith(away, b.up()...)
 			require.Empty(t, b.leader().r.View().EmptyLog)
-			time.Sleep(15 * time.Second)
-			require.Len(t, b.log.With("[WARN]", "serves anyway"), 1)
 		})
 	}
 }

@@ -5,17 +5,14 @@ import (
 	"context"
 	"fmt"
 	"sync"
-	"time"
 
+	"github.com/logd-io/logd/internal/base/observe/loglimit"
 	"github.com/logd-io/logd/internal/base/wait"
 	"github.com/logd-io/logd/internal/replica/store/bucket"
 )
 
-// headPatience is how long an empty log waits for a response of the bucket.
-const headPatience = 10 * time.Second
-
-// emptyLogGate refuses a cluster's first record while the bucket has a restore point that the cluster has not written
-// (B6). A cluster that has lost its disks would otherwise start again at offset 0, and reuse the offsets of the records
+// emptyLogGate refuses a cluster's first record while the bucket has a restore point that the cluster has not written,
+// or cannot be read (B6). A cluster that has lost its disks would otherwise start again at offset 0, and reuse the offsets of the records
 // in its backup. The zero value is closed.
 type emptyLogGate struct {
 	mu        sync.Mutex // guards the rest
@@ -35,16 +32,6 @@ func (g *emptyLogGate) decide(refusal string) (isNew bool) {
 	return isNew
 }
 
-// giveUp opens the gate if nothing is decided yet, and reports whether it has opened it.
-func (g *emptyLogGate) giveUp() bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	wasDecided := g.isDecided
-	g.isDecided = true
-	g.changed.Fire()
-	return !wasDecided
-}
-
 func (p *Packer) isLogEmpty() bool { return p.Catalog.NextPosition() == 0 }
 
 // EmptyLogRefusal returns why the cluster must not accept its first record, or "". isPending says that the node has yet to judge its bucket.
@@ -55,7 +42,7 @@ func (p *Packer) EmptyLogRefusal() (why string, isPending bool) {
 	p.gate.mu.Lock()
 	defer p.gate.mu.Unlock()
 	if !p.gate.isDecided {
-		return "the log is empty, so this node first looks for a restore point in " + p.Bucket.Store.URL(), true
+		return "the log is empty, so this node first looks for a restore point in " + p.Bucket.Store.URL() + "; if that lasts, run logd bucket check", true
 	}
 	return p.gate.refusal, false
 }
@@ -69,20 +56,11 @@ func (p *Packer) EmptyLogChanges() <-chan struct{} {
 
 // guardEmptyLog returns once the cluster has a record, or may accept one.
 func (p *Packer) guardEmptyLog(ctx context.Context) {
-	patience := time.AfterFunc(headPatience, func() {
-		hasOpened := p.gate.giveUp()
-		if hasOpened && p.isLogEmpty() {
-			p.Logger.Warn("the log is empty, and the bucket cannot be read, so this node serves anyway. If the cluster has lost its disks, stop it, and use logd restore",
-				"bucket", p.Bucket.Store.URL())
-		}
-	})
-	defer patience.Stop()
+	var repeats loglimit.Repeats
 	pauses := wait.Backoff{Min: tickInterval / 4, Max: 5 * tickInterval}
 	for p.isLogEmpty() {
 		head, hasPoint, err := findPoint(ctx, p.Bucket.Store)
 		if err == nil {
-			// The bucket has responded. The timer must not open the gate while isForeign waits for an election (B6).
-			patience.Stop()
 			if !hasPoint || !p.isForeign(ctx, &head) {
 				break
 			}
@@ -91,6 +69,9 @@ func (p *Packer) guardEmptyLog(ctx context.Context) {
 			if isNew {
 				p.Logger.Error(refusal)
 			}
+		} else if ctx.Err() == nil && p.isLogEmpty() && repeats.Allow("unreadable") {
+			p.Logger.Warn("the log is empty, and the bucket cannot be read. This node waits, since the bucket may have the records of lost disks",
+				"bucket", p.Bucket.Store.URL(), "err", err)
 		}
 		if wait.Sleep(ctx, pauses.Next()) != nil {
 			return
