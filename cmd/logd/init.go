@@ -27,13 +27,14 @@ Write each machine as a DNS name or an IP address that the others can reach. If 
 the node uses that port and the next two instead of 8400 to 8402, and the proxy uses ports
 that are ten higher.
 
-Each proxy may act only as its own principal, proxy/<machine>. With -app, the proxies share the
-principal proxy/<app>, so a request id that is retried on another machine is appended once.
-Run the command once for each application. With -kafka, these proxies also serve Kafka's clients,
-and a new policy lets them configure and delete topics.
+Run the command once for each application. Its proxies share the principal proxy/<app>, so a
+request id that is retried on another machine is appended once. To add a replica later, name it
+together with an existing one. Each further application needs -app. With -kafka, the proxies also
+serve Kafka's clients, and a new policy lets them configure and delete topics.
 
 To turn logd serve into a cluster, stop it and run this command on its machine with -grow.
-Name that machine first in -nodes. The other nodes copy its records when they start.`,
+Name that machine first in -nodes. The other nodes copy its records when they start. The
+proxies keep the principal of its clients, and their permissions.`,
 		Examples: `init -nodes node1.example.net,node2.example.net,node3.example.net -proxies app1.example.net
 init -proxies web1.example.net,web2.example.net -app shop
 init -nodes node1.example.net
@@ -43,7 +44,7 @@ init -in-place -nodes 127.0.0.1:7000,127.0.0.1:7020,127.0.0.1:7040 -proxies 127.
 			var o provision.Options
 			nodes := fs.String("nodes", "", "`machines` with a node, separated by commas: one, three or five")
 			proxies := fs.String("proxies", "", "`machines` with a proxy, separated by commas: the machines on which programs use the log")
-			fs.StringVar(&o.App, "app", "", "`name` of the application whose replicas run on -proxies. Default: each machine is its own")
+			fs.StringVar(&o.App, "app", "", "`name` of the application whose replicas run on -proxies. Default: that of an existing proxy among them, or the name of the first")
 			fs.StringVar(&o.Dir, "out", "cluster", "`directory` to write to. Default: cluster")
 			fs.StringVar(&o.Cluster, "cluster", "", "`name` of the cluster. Default: logd")
 			fs.StringVar(&o.DNSName, "dns", "", "DNS `name` for all nodes together, for clients that balance by themselves. Default: logd in the domain of the nodes")

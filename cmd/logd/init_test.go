@@ -346,10 +346,10 @@ func TestInitGivesAnApplicationOnePrincipalThatNoOtherCanUse(t *testing.T) {
 	dir, r := filepath.Join(t.TempDir(), "cluster"), processStops{}
 	waitReady(t, r.start(t, initIn(t, dir, "-in-place", "-nodes", testutil.UnusedAddr(t)).Steps[0].Commands[0]))
 	shop1, shop2, other := newLocalMachine(t), newLocalMachine(t), newLocalMachine(t)
-	for _, command := range initIn(t, dir, "-proxies", shop1.addr+","+shop2.addr, "-app", "shop").Steps[0].Commands {
+	for _, command := range initIn(t, dir, "-proxies", shop1.addr+","+shop2.addr).Steps[0].Commands {
 		waitReady(t, r.start(t, command))
 	}
-	startOther := initIn(t, dir, "-proxies", other.addr).Steps[0].Commands[0]
+	startOther := initIn(t, dir, "-proxies", other.addr, "-app", "proxy3").Steps[0].Commands[0]
 	waitReady(t, r.start(t, startOther))
 
 	var offsets []uint64
@@ -368,10 +368,10 @@ func TestInitGivesAnApplicationOnePrincipalThatNoOtherCanUse(t *testing.T) {
 	file := filepath.Join(dir, "proxy3/logproxy/logproxy.hcl")
 	text, err := os.ReadFile(file)
 	require.NoError(t, err)
-	testutil.ReplaceFile(t, file, strings.Replace(string(text), `"proxy/proxy3"`, `"proxy/shop"`, 1))
+	testutil.ReplaceFile(t, file, strings.Replace(string(text), `"proxy/proxy3"`, `"proxy/proxy1"`, 1))
 	r.start(t, startOther)
 	require.Eventually(t, func() bool {
-		return strings.Contains(logd(t, "", "consume", "-address", other.sidecar, "-n", "1").stderr, "proxy3 may not impersonate proxy/shop")
+		return strings.Contains(logd(t, "", "consume", "-address", other.sidecar, "-n", "1").stderr, "proxy3 may not impersonate proxy/proxy1")
 	}, testTimeout, 50*time.Millisecond)
 }
 
@@ -380,14 +380,16 @@ func TestInitNeverSharesOrChangesAPrincipalByAccident(t *testing.T) {
 	initIn(t, dir, "-nodes", "db.example.net", "-proxies", "bank.example.net")
 	initIn(t, dir, "-proxies", "web1.example.net", "-app", "shop")
 	for args, want := range map[string]string{
-		"-app shop":                           "-app needs -proxies",
-		"-app a/b -proxies web2.example.net":  "-app: name",
-		"-app bank -proxies web2.example.net": "would share a principal",
-		"-app mail -proxies web1.example.net": "has a certificate for shop",
+		"-app shop":                                                   "-app needs -proxies",
+		"-app a/b -proxies web2.example.net":                          "-app: name",
+		"-app bank -proxies web2.example.net":                         "would share a principal",
+		"-proxies web2.example.net":                                   "say which application runs on web2",
+		"-proxies bank.example.net,web1.example.net,web2.example.net": "say which application runs on web2",
+		"-app mail -proxies web1.example.net":                         "has a certificate for shop",
 	} {
 		require.Contains(t, logd(t, "", append([]string{"init", "-out", dir}, strings.Fields(args)...)...).stderr, want)
 	}
-	require.Equal(t, []string{"shop-example/logproxy"}, initIn(t, dir, "-proxies", "shop.example.net").Made)
+	require.Equal(t, []string{"shop-example/logproxy"}, initIn(t, dir, "-proxies", "shop.example.net", "-app", "mail").Made)
 	initIn(t, dir, "-proxies", "bank.example.net,web2.example.net", "-app", "bank")
 
 	remake := func(path string, args ...string) string {

@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"maps"
@@ -97,7 +98,13 @@ func loadServe(from config.From, files bool) (config.Serve, error) {
 	} else if !files {
 		return conf, checkBucketLocation(conf.Node())
 	}
-	return conf, standalone.Check(conf, cli.Env{Environ: from.Environ}.Getenv(standalone.TokenVariable))
+	env := cli.Env{Environ: from.Environ}
+	token := env.Getenv(standalone.TokenVariable)
+	if env.Getenv("LOGD_TOKEN_FILE") != "" && standalone.IsOpen(conf, token) {
+		return conf, errors.New("only the client commands read LOGD_TOKEN_FILE, so this server would require no token: " +
+			"set LOGD_TOKEN or listener.token_file to require one, or unset LOGD_TOKEN_FILE")
+	}
+	return conf, standalone.Check(conf, token)
 }
 
 // serveConfigKind returns the checks that the validate command uses for the configuration of logd serve.
@@ -135,10 +142,6 @@ func serveService(from config.From, conf config.Serve, build telemetry.Build, en
 	})
 	if err != nil {
 		return daemon.Service{}, err
-	}
-	if env.Getenv("LOGD_TOKEN_FILE") != "" {
-		tel.Logger.Warn("ignoring LOGD_TOKEN_FILE, which only the client commands read; to choose the server's token, set LOGD_TOKEN or listener.token_file",
-			"required_token", cmp.Or(s.TokenPlace(), "none"))
 	}
 	return daemon.Service{
 		Title: "logd serve running!", Facts: serveFacts(conf, s), Process: s,

@@ -1,9 +1,14 @@
 package main
 
-import "testing"
+import (
+	"testing"
 
-func TestServeWarnsThatItIgnoresTheTokenFile(t *testing.T) {
+	"github.com/stretchr/testify/require"
+)
+
+func TestServeRefusesATokenFileThatWouldLeaveItOpen(t *testing.T) {
 	t.Parallel()
-	s := shell{t, []string{"LOGD_TOKEN_FILE=secret", "LOGD_LOG_SEGMENT_SIZE=4MiB"}}
-	s.prepare("serve -data-dir data -listen 127.0.0.1:0 -ports-admin 0").start().waitOutput(`ignoring LOGD_TOKEN_FILE.*required_token\W+none`)
+	got := logdIn(t, []string{"LOGD_TOKEN_FILE=secret"}, "", "serve", "-data-dir", t.TempDir(), "-listen", "127.0.0.1:0", "-ports-admin", "0")
+	require.Equal(t, 1, got.code)
+	require.Contains(t, got.stderr, "this server would require no token")
 }

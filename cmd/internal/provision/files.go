@@ -92,7 +92,7 @@ func (c *clusterFiles) make(path string) error {
 	case modelFile:
 		return vfs.WriteFileAtomic(fsys, target, []byte(clusterModel))
 	case rulesFile:
-		return vfs.WriteFileAtomic(fsys, target, []byte(clusterRules+c.kafkaPolicy()))
+		return vfs.WriteFileAtomic(fsys, target, []byte(clusterRules+c.servePolicy()+c.kafkaPolicy()))
 	}
 	for _, m := range c.Machines {
 		if path == joinConfigPath(m) {
@@ -264,7 +264,7 @@ func (c *clusterFiles) fillProxy(m machine, dir string) error {
 	}
 	s := c.settings(m, "logproxy")
 	s.Name = m.proxyName()
-	s.Principal = "proxy/" + m.proxyName()
+	s.Principal = c.principalOf(m)
 	if net.ParseIP(m.Host) != nil {
 		s.Advertise = m.Host
 	}

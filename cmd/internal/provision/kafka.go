@@ -54,7 +54,7 @@ func (m machine) kafkaListen() string {
 func (p *plan) kafkaRules(names []string) (rules []string) {
 	for _, m := range p.Machines {
 		if m.Kafka != "" && (len(names) == 0 || slices.Contains(names, m.Name)) {
-			rules = append(rules, "p, "+m.proxyName()+", *, manage", "p, proxy/"+m.proxyName()+", *, manage")
+			rules = append(rules, "p, "+m.proxyName()+", *, manage", "p, "+p.principalOf(m)+", *, manage")
 		}
 	}
 	slices.Sort(rules)

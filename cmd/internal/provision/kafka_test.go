@@ -26,7 +26,7 @@ func TestKafkaGetsItsListenerAndBothRules(t *testing.T) {
 	_, err = Run(o)
 	require.NoError(t, err, "the command can be repeated")
 
-	made, err = Run(Options{Dir: dir, Proxies: []string{"mail.example.net"}, Kafka: o.Kafka})
+	made, err = Run(Options{Dir: dir, Proxies: []string{"mail.example.net"}, App: "mail", Kafka: o.Kafka})
 	require.NoError(t, err)
 	require.Contains(t, made.Steps[0].What, "need these rules:\n  p, mail, *, manage\n  p, proxy/mail, *, manage")
 

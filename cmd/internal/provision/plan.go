@@ -49,7 +49,9 @@ type plan struct {
 	DNSName  string    `json:"dns_name"` // in the certificates of all nodes
 	InPlace  bool      `json:"in_place"`
 	Machines []machine `json:"machines"`
-	Unmade   []string  `json:"unmade"` // missing files and directories, in the order in which to make them
+	// ServeApp is the application whose proxies take over the clients of logd serve. Empty: the cluster has not grown from one.
+	ServeApp string   `json:"serve_app,omitempty"`
+	Unmade   []string `json:"unmade"` // missing files and directories, in the order in which to make them
 
 	Kubernetes *deployment `json:"kubernetes,omitempty"`
 
@@ -208,7 +210,7 @@ func sharedName(nodes []machine) string {
 
 // adopt adds the first of nodes with the name and the data of a stopped logd serve. That node is a cluster already,
 // so no node of the plan bootstraps one.
-func (p *plan) adopt(dataDir string, nodes []machine) (err error) {
+func (p *plan) adopt(dataDir, app string, nodes []machine) (err error) {
 	dataDir, err = filepath.Abs(dataDir)
 	if err != nil {
 		return err
@@ -232,11 +234,12 @@ func (p *plan) adopt(dataDir string, nodes []machine) (err error) {
 	}
 	m.Node, m.Data = true, dataDir
 	p.Machines = []machine{m}
+	p.ServeApp = cmp.Or(app, standalone.Principal)
 	return nil
 }
 
-// add adds machines to the plan and returns their names. It adds their missing files to Unmade. Unless app is empty,
-// it becomes the application of the proxies.
+// add adds machines to the plan and returns their names. It adds their missing files to Unmade. app is the
+// application of the proxies; empty: see impliedApp.
 func (p *plan) add(dir string, nodes, proxies []machine, app string) (requested []string, err error) {
 	isNewCluster := len(p.nodes()) == 0
 	for _, a := range nodes {
@@ -249,11 +252,21 @@ func (p *plan) add(dir string, nodes, proxies []machine, app string) (requested 
 		m.Node = true
 		requested = append(requested, m.Name)
 	}
+	var indexes []int
 	for _, a := range proxies {
 		m, err := p.findOrAddMachine(a, "proxy")
 		if err != nil {
 			return nil, err
 		}
+		indexes = append(indexes, slices.Index(p.Machines, *m))
+	}
+	if app == "" {
+		if app, err = p.impliedApp(indexes); err != nil {
+			return nil, err
+		}
+	}
+	for _, i := range indexes {
+		m := &p.Machines[i]
 		if app != "" && app != m.proxyName() {
 			files := filepath.Join(dir, m.Name, "logproxy")
 			// Existing files stay, so the proxy would keep its old principal while the plan names the new one.

@@ -22,7 +22,7 @@ import (
 type Options struct {
 	Dir            string
 	Nodes, Proxies []string // each is a host, with an optional first port
-	App            string   // the application whose principal the Proxies share; empty: each has its own
+	App            string   // the application whose principal the Proxies share; empty: that of the first
 	Kafka          []string // kafka.listen of the Proxies
 	Cluster        string   // the name of a new cluster; empty: logd
 	DNSName        string   // for all nodes of a new cluster together; empty: logd in their domain
@@ -66,7 +66,7 @@ func Run(o Options) (*Result, error) {
 		return nil, cli.Usagef("-proxies: %v", err)
 	}
 	if o.Grow != "" {
-		if err := p.adopt(o.Grow, nodes); err != nil {
+		if err := p.adopt(o.Grow, o.App, nodes); err != nil {
 			return nil, err
 		}
 	}

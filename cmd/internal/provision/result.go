@@ -58,7 +58,7 @@ func (c *clusterFiles) report(dir string, requested, made []string) *Result {
 	}
 	if m := c.Machines[0]; m.Data != "" && slices.Contains(requested, m.Name) {
 		i.Steps = append(i.Steps, Step{What: fmt.Sprintf("%s takes over the records in %s. Keep logd serve stopped, and copy\n"+
-			"its retain, topics, topic, log and bucket settings into the logd.hcl of every node.", m.Name, m.Data)})
+			"its retain, topics, topic, log and bucket settings into the logd.hcl of every node, and any rules of its own into policy.csv.", m.Name, m.Data)})
 	}
 	i.Steps = append(i.Steps, c.kafkaSteps(dir, requested, made)...)
 	i.Steps = append(i.Steps, start)

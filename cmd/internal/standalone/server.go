@@ -82,7 +82,7 @@ func Open(conf config.Serve, deps Deps) (_ *Server, err error) {
 		return nil, err
 	}
 	if len(conf.Listener.JWT) > 0 && conf.ACL.Policy == "" {
-		logger.Warn("there is no acl block, so whoever gets a token for the audience of a jwt block may read, write and delete all topics")
+		logger.Warn("there is no acl block, so whoever gets a token for the audience of a jwt block may read and write all topics")
 	}
 	s.proxy, err = proxy.Open(proxyConfig(conf, s.tokens, s.node.Addr()), proxy.Deps{
 		Logger: logger.Named("proxy"), Registry: s.proxyMetrics, Tracing: deps.Tracing, Version: deps.Build.Version, NoAdmin: true,
@@ -112,7 +112,7 @@ func (s *Server) generateFiles() error {
 			return err
 		}
 	}
-	if err := errors.Join(s.dir.publishTokens(s.tokens, s.deps.Token), s.dir.writePolicy()); err != nil {
+	if err := errors.Join(s.dir.publishTokens(s.tokens, s.deps.Token), s.dir.writePolicy(s.conf)); err != nil {
 		return err
 	}
 	err := s.dir.renewCertificates(s.nodeName)

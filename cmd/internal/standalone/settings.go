@@ -3,6 +3,7 @@ package standalone
 import (
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 
@@ -13,9 +14,9 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
-// principal is the name of clients with the server's token, and of local clients where no token is required. It is
+// Principal is the name of clients with the server's token, and of local clients where no token is required. It is
 // the same for both, so that request ids stay valid when the listener changes.
-const principal = "app"
+const Principal = "app"
 
 const modelFile, policyFile = "model.conf", "policy.csv"
 
@@ -29,9 +30,25 @@ p, *, *, consume
 p, *, *, manage
 `
 
-func (d dir) writePolicy() error {
-	model := strings.Replace(authz.DefaultModel, "g(r.sub, p.sub)", "(g(r.sub, p.sub) || keyMatch(r.sub, p.sub))", 1)
+// writePolicy writes the files that apply without an acl block. With one, it removes the policy: see AllowsManage.
+func (d dir) writePolicy(c config.Serve) error {
+	if c.ACL.Policy != "" {
+		return os.RemoveAll(d.generated(policyFile))
+	}
+	subject := "(g(r.sub, p.sub) || keyMatch(r.sub, p.sub))"
+	for _, issuer := range c.Listener.JWT { // its tokens often go to everyone in a company
+		subject += fmt.Sprintf(` && !(keyMatch(r.sub, "%s:*") && p.act == "manage")`, issuer.Name)
+	}
+	model := strings.Replace(authz.DefaultModel, "g(r.sub, p.sub)", subject, 1)
 	return errors.Join(writeIfChanged(d.generated(modelFile), model), writeIfChanged(d.generated(policyFile), openPolicy))
+}
+
+// AllowsManage returns whether the server in dataDir last ran without an acl block, so that Principal could manage all topics.
+func AllowsManage(dataDir string) bool { return exists(dir(dataDir).generated(policyFile)) }
+
+// IsOpen returns whether the server accepts clients that present nothing. token is the value of TokenVariable.
+func IsOpen(c config.Serve, token string) bool {
+	return tokenSourceOf(c, token) == noToken && !c.Listener.IsAuthenticated()
 }
 
 // tokenSourceOf returns where the tokens come from. variable is the value of TokenVariable.
@@ -61,7 +78,7 @@ func proxyConfig(c config.Serve, source tokenSource, nodeAddr string) config.Pro
 	d := dir(c.DataDir)
 	p := c.Proxy()
 	p.Upstream.TLS = d.certificate(tlsconf.RoleProxy)
-	p.Principal = principal
+	p.Principal = Principal
 	p.Discovery = []config.Discovery{{Kind: "static", Nodes: []string{nodeAddr}}}
 	if source == fromFile || source == fromVariable {
 		p.Listener.TokenFile = d.generated(hashesFile)

@@ -105,7 +105,7 @@ func (d dir) publishTokens(source tokenSource, variable string) (err error) {
 	}
 	text := []byte(source.header())
 	for _, token := range tokens {
-		text = fmt.Appendf(text, "%x %s\n", sha256.Sum256([]byte(token)), principal)
+		text = fmt.Appendf(text, "%x %s\n", sha256.Sum256([]byte(token)), Principal)
 	}
 	return writeIfChanged(d.generated(hashesFile), string(text))
 }
