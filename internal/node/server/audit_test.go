@@ -133,7 +133,7 @@ var auditedCalls = map[string]auditedCall{
 	"remove a gossip key": {method: "/node.v1.Node/RemoveKey", request: `id: "$"`, line: "key=$", isFaked: true},
 }
 
-// harmlessMethods destroy nothing, or belong to the data path: they append records, tombstones included, or report a consumer's progress.
+// harmlessMethods destroy nothing, or belong to the data path: they append records, or report a consumer's progress.
 var harmlessMethods = strings.Fields(`
 	Produce ProduceStream ProduceBatch ProduceBatchStream Append AppendKeys AppendKafka Schedule Add Delete Copy
 	Commit Receive Ack AckStream Retry Release Finish HoldCursor JoinGroup SyncGroup Heartbeat ConsumerHeartbeat LeaveGroup Transact
@@ -293,6 +293,17 @@ func TestRoutineCallsAreNotAudited(t *testing.T) {
 	require.NoError(t, invokeText(r.ctx, r.admin, nodev1.Mirror_ChangeCopies_FullMethodName, progress))
 	require.ErrorContains(t, invokeText(r.ctx, r.admin, logv1.Topics_CreateTopic_FullMethodName, `topic: "t00"`), "exists")
 	require.Equal(t, before, r.log.With("audit: allowed"))
+}
+
+func TestTombstonesAreAuditedWithoutTheirKeys(t *testing.T) {
+	t.Parallel()
+	r := startAuditRig(t)
+	r.prepare("t00")
+	for range 30 {
+		require.NoError(t, invokeText(r.ctx, r.admin, logv1.Keys_Delete_FullMethodName, `topic: "keys-t00" key: "ann@example.org"`))
+	}
+	require.Len(t, r.log.With("audit: allowed", "principal=root", "topic=keys-t00", "delete keys"), 10)
+	require.Empty(t, r.log.With("ann@example.org"))
 }
 
 func TestAnAuditLineIsShort(t *testing.T) {

@@ -1,6 +1,7 @@
 package call
 
 import (
+	"strings"
 	"time"
 
 	"github.com/logd-io/logd/internal/base/observe/loglimit"
@@ -25,6 +26,20 @@ func (c Caller) Audit(more ...any) {
 // AuditConsumer is Audit for a change of a cursor or a queue.
 func (c Caller) AuditConsumer(name record.Consumer, more ...any) {
 	c.Audit(append([]any{"topic", name.Topic, name.Kind(), name.Name}, more...)...)
+}
+
+// deleter is a principal that deletes keys of a topic.
+type deleter struct{ principal, topic string }
+
+// tombstoneRule limits the lines of each deleter. A stream processor may write thousands of tombstones a second.
+var tombstoneRule = loglimit.Rule{Period: time.Minute, Burst: 10, PerSource: 10}
+
+// AuditTombstones is Audit for records that delete keys of a topic. It leaves out the keys, which may be personal data.
+func (c Caller) AuditTombstones(topic string) {
+	topic = record.BaseTopic(topic)
+	if dropped, ok := c.guard.tombstones.Allow(tombstoneRule, deleter{c.Principal, strings.Clone(topic)}); ok {
+		c.Audit(loglimit.WithDropped([]any{"topic", topic, "change", "delete keys"}, dropped)...)
+	}
 }
 
 // auditRefusal logs a refused call, or counts its line as dropped if it exceeds refusalRule.

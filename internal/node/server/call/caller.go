@@ -171,6 +171,7 @@ type Guard struct {
 	logger       hclog.Logger
 	droppedLines prometheus.Counter
 	refusals     loglimit.Limiter[struct{}]
+	tombstones   loglimit.Limiter[deleter]
 }
 
 // NewGuard returns a Guard that audits to logger, and tells topics the names of creators. reg may be nil.

@@ -87,6 +87,9 @@ func (s *Service) storeGroup(by call.Caller, group []record.Part, to scratch, no
 			return recorderr.Refusal("", err)
 		}
 		p.Records = stored
+		if s.deletesKeys(p) {
+			by.AuditTombstones(p.Topic)
+		}
 		if err := storeKeyChange(p); err != nil {
 			return err
 		}
@@ -100,6 +103,15 @@ func (s *Service) storeGroup(by call.Caller, group []record.Part, to scratch, no
 	}
 	// Without this check, the permission to produce would be enough to finish another consumer's records.
 	return permitDone(by, group[0].Done)
+}
+
+// deletesKeys reports whether a stored part asks for a tombstone. A Kafka client does so with a null value.
+func (s *Service) deletesKeys(p *record.Part) bool {
+	if p.Kafka == nil {
+		return p.Delete
+	}
+	t, err := s.Catalog.Find(p.Topic)
+	return err == nil && t.Config.Keys == record.KeysNewest && record.NullsIn(p.Records).HasDeletion
 }
 
 // partBytes returns the bytes of the parts' records.
