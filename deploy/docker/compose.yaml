@@ -70,6 +70,7 @@ services:
       LOGPROXY_UPSTREAM_TLS_CERT_FILE: /etc/logd/tls/shop.pem
       LOGPROXY_UPSTREAM_TLS_KEY_FILE: /etc/logd/tls/shop-key.pem
       LOGPROXY_LISTENER_TOPIC: orders # for calls that name no topic
+      LOGPROXY_LISTENER_REQUIRE_HEADER: Logd-Client # keeps out URLs that the program fetches for its users
       LOGPROXY_ADMIN_ADDRESS: 0.0.0.0:8412 # Prometheus scrapes shop-network:8412
       LOGPROXY_LOG_FORMAT: json
     volumes: ["shop-tls:/etc/logd/tls:ro"]

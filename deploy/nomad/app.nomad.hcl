@@ -103,6 +103,7 @@ job "tail" {
         # The address at which other members reach the proxy from outside the group's network.
         LOGPROXY_GOSSIP_ADVERTISE_ADDRESS = "${NOMAD_ADDR_gossip}"
         LOGPROXY_GOSSIP_ADDRESS           = "0.0.0.0:${NOMAD_PORT_gossip}"
+        LOGPROXY_LISTENER_REQUIRE_HEADER  = "Logd-Client" # keeps out URLs that the program fetches for its users
         LOGPROXY_ADMIN_METRICS            = "lean"
         LOGPROXY_ZONE                     = "${node.datacenter}"
         LOGPROXY_KAFKA_LISTEN             = var.kafka ? "127.0.0.1:9092" : ""

@@ -2,5 +2,5 @@
 acl {
   policy = "/etc/logd/policy.csv"
   # model = "/etc/logd/model.conf" # a casbin model of your own
-  # consumer_names = "enforce" # cursors and queues also need consume.group on their names
+  # consumer_names = "enforce" # also the names that no rule claims need consume.group
 }

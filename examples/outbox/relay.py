@@ -29,7 +29,7 @@ class Row:
 
 def append(url: str, rows: list[Row]) -> dict[int, str]:
     """Returns the error of each refused row, by id. All other rows are durable in logd."""
-    headers = {"Content-Type": "application/x-ndjson"}
+    headers = {"Content-Type": "application/x-ndjson", "Logd-Client": "outbox"}
     if token := os.getenv("LOGD_TOKEN"):
         headers["Authorization"] = f"Bearer {token}"
     body = "\n".join(row.record_line() for row in rows).encode()

@@ -50,7 +50,7 @@ class Refused extends Error {}
  * @returns {Promise<Responses[Path] | null>}
  */
 async function post(path, params, until) {
-  const headers = new Headers({ "Content-Type": "application/json" });
+  const headers = new Headers({ "Content-Type": "application/json", "Logd-Client": "worker" });
   if (process.env.LOGD_TOKEN) headers.set("Authorization", `Bearer ${process.env.LOGD_TOKEN}`);
   const request = { method: "POST", headers, body: JSON.stringify(params) };
   while (!until?.aborted) {

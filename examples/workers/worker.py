@@ -52,7 +52,7 @@ class Worker:
 
     def post(self, path: str, params: dict[str, str], until: Event | None = None) -> dict[str, Any] | None:
         """Retries until logd responds. Returns None if the queue is missing, or once `until` is set."""
-        headers = {"Content-Type": "application/json"}
+        headers = {"Content-Type": "application/json", "Logd-Client": "worker"}
         if token := os.getenv("LOGD_TOKEN"):
             headers["Authorization"] = f"Bearer {token}"
         request = Request(f"{self.queue_url}/{path}", json.dumps(params).encode(), headers)

@@ -31,9 +31,10 @@ type object struct {
 }
 
 type objectMeta struct {
-	Name      string            `yaml:"name"`
-	Namespace string            `yaml:"namespace,omitempty"`
-	Labels    map[string]string `yaml:"labels"`
+	Name        string            `yaml:"name"`
+	Namespace   string            `yaml:"namespace,omitempty"`
+	Labels      map[string]string `yaml:"labels"`
+	Annotations map[string]string `yaml:"annotations,omitempty"`
 }
 
 // keyPair is a certificate and its private key, as PEM.
@@ -62,7 +63,9 @@ func (c *clusterFiles) manifest(withNamespace bool) ([]byte, error) {
 	var objects []object
 	if withNamespace {
 		restricted := map[string]string{"pod-security.kubernetes.io/enforce": "restricted", "pod-security.kubernetes.io/warn": "restricted"}
-		objects = append(objects, object{APIVersion: "v1", Kind: "Namespace", Metadata: objectMeta{Name: d.Namespace, Labels: restricted}})
+		// Argo CD and Flux delete what leaves their manifests, and a Namespace takes its claims and Secrets with it.
+		unprunable := map[string]string{"argocd.argoproj.io/sync-options": "Prune=false,Delete=false", "kustomize.toolkit.fluxcd.io/prune": "disabled"}
+		objects = append(objects, object{APIVersion: "v1", Kind: "Namespace", Metadata: objectMeta{Name: d.Namespace, Labels: restricted, Annotations: unprunable}})
 	}
 	nodes := map[string][]byte{"ca.pem": trusted}
 	for _, h := range d.nodes() {

@@ -15,6 +15,7 @@ logd.io/cluster: {{ .Values.logproxy.clusterName | quote }}
   "LOGPROXY_UPSTREAM_TLS_CA_FILE" "/etc/logproxy/secret/ca.pem"
   "LOGPROXY_UPSTREAM_TLS_CERT_FILE" "/etc/logproxy/secret/tls.pem"
   "LOGPROXY_UPSTREAM_TLS_KEY_FILE" "/etc/logproxy/secret/tls-key.pem"
+  "LOGPROXY_LISTENER_REQUIRE_HEADER" "Logd-Client"
   "LOGPROXY_ADMIN_ADDRESS" "0.0.0.0:8412"
   "LOGPROXY_ZONE" (dict "fieldPath" "metadata.labels['topology.kubernetes.io/zone']") }}
 {{- if eq $v.discovery "gossip" }}

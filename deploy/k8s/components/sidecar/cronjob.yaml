@@ -25,6 +25,7 @@ spec:
                 - {name: LOGPROXY_UPSTREAM_TLS_CA_FILE, value: /etc/logproxy/secret/ca.pem}
                 - {name: LOGPROXY_UPSTREAM_TLS_CERT_FILE, value: /etc/logproxy/secret/tls.pem}
                 - {name: LOGPROXY_UPSTREAM_TLS_KEY_FILE, value: /etc/logproxy/secret/tls-key.pem}
+                - {name: LOGPROXY_LISTENER_REQUIRE_HEADER, value: Logd-Client} # keeps out URLs that the program fetches for its users
                 - {name: LOGPROXY_ADMIN_ADDRESS, value: "0.0.0.0:8412"}
                 - {name: LOGPROXY_ADMIN_METRICS, value: lean}
                 - {name: LOGPROXY_LOG_FORMAT, value: json}
