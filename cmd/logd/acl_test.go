@@ -43,6 +43,7 @@ func TestACLCheck(t *testing.T) {
 		{"-config DIR/serve.hcl -consumer risk alice consume.ack orders", 0, "Allowed\n"},
 		{"-acl-policy DIR/policy.csv root admin *", 0, "Allowed\n"},
 
+		{"-acl-policy DIR/policy.csv -consumer billing root consume.commit orders", 1, "gives that name to others: add p, root, billing, consume.group"},
 		{node + "-consumer risk alice consume.commit orders", 1, "add p, alice, risk, consume.group"},
 		{node + "-consumer risk root consume.manage orders", 1, "add p, root, risk, consume.group"},
 		{node + "alice consume.group orders", 1, "add p, alice, orders, consume.group"},
@@ -121,7 +122,7 @@ func TestTheRulesOfRefusalsAndWarningsGrantNoMoreThanNeeded(t *testing.T) {
 	user.ok("consume -topic orders -cursor billing")
 	status := logd(t, "", "status", "-admin", node.Agent().AdminAddr()).stdout
 	require.Regexp(t, `(?s)Consumer names:? +warn.*POLICY.* [0-9a-f]{12}\n`, status)
-	_, missing, _ := strings.Cut(status, "would need these rules:\n")
+	_, missing, _ := strings.Cut(status, "queues and groups:\n")
 	require.Equal(t, "p, proxy1, billing, consume.group\n", missing)
 
 	apply("enforce", reader+missing)

@@ -97,7 +97,7 @@ func TestWarnListsEachMissingRuleUntilThePolicyHasIt(t *testing.T) {
 
 	require.NoError(t, os.WriteFile(f.Policy, []byte(reads+"p, bob, bill*, consume.group"), 0o600))
 	require.NoError(t, a.Reload())
-	require.Equal(t, []string{unsafe, "p, bob, nightly, consume.group"}, a.MissingRules())
+	require.Equal(t, []string{"p, bob, nightly, consume.group"}, a.MissingRules(), "bob has claimed billing, so others are refused")
 
 	for i := range 2 * maxMissing {
 		use("bob", fmt.Sprint("random", i))
