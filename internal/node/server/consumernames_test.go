@@ -107,7 +107,7 @@ var namedCalls = slices.Concat([]namedCall{
 	{"Kafka/ConsumerHeartbeat", ofGroup + `,"topics":{"names":["$bare"]}`, "consume.read", anyForm},
 	{"Kafka/LeaveGroup", ofGroup, "", anyForm},
 	{"Kafka/DescribeGroups", `"groups":["$group"]`, "", anyForm},
-	{"Kafka/CommitOffsets", ofGroup + `,"generation":-1,"offsets":` + offsets, "consume.commit consume.manage", anyForm}, // the cursor is native
+	{"Kafka/CommitOffsets", ofGroup + `,"generation":-1,"offsets":` + offsets, "consume.commit", anyForm},
 	{"Kafka/FetchOffsets", ofGroup + `,"partitions":` + offsets, "consume.read", anyForm},
 	{"Kafka/DeleteOffsets", ofGroup + `,"partitions":` + offsets, "consume.manage", anyForm},
 	{"Kafka/DeleteGroups", ofGroup, "consume.manage", anyForm},
