@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 
+	"github.com/logd-io/logd/internal/replica/leader/admit"
 	"github.com/logd-io/logd/internal/replica/leader/retention"
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
@@ -17,6 +18,7 @@ func (r *Replica) openRetention() {
 	r.retention = retention.NewEnforcer(retention.Config{
 		Catalog: r.topics, Log: r.store.Log(), Clock: r.clock, Settings: r.settings, SegmentBytes: r.cfg.SegmentBytes,
 		Agreed: r.cfg.AgreedRetain, Outdated: r.sparedTopics, ForgetDead: r.consumers.ForgetDead,
+		CheckCuts: admit.NewCutChecker(r.submitter).Check,
 		FlushTo: func(position record.Position) {
 			if p := r.Packer(); p != nil {
 				p.FlushTo(position)

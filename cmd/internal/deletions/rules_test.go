@@ -83,7 +83,9 @@ func isExempt(c record.TopicConfig) bool {
 func (m *model) allowDeletions() {
 	for _, t := range m.topics {
 		for _, r := range t.readable() {
-			r.allow(m.agreedCauses(t, func(v view) []cause { return append(m.mayExpire(t, r, v), t.mayCompact(r, v)...) })...)
+			r.allow(m.agreedCauses(t, func(v view) []cause {
+				return m.sparedBySegments(t, r, append(m.mayExpire(t, r, v), t.mayCompact(r, v)...))
+			})...)
 			if r.letter != nil && m.mayLackJobRows() {
 				r.letter.settledIn = nil // "Then the oldest settled letters go"
 			}
@@ -361,6 +363,7 @@ func (m *model) mustDelete(t *topic, r *item) deadlines {
 	if r.isTombstone && r.isPacked && !r.isWithinLag(t.config) && !m.mayHide(t, r) && !t.mayAwaitRecord(r) {
 		due[tombstoneAge] = 3 * pause // one until it is applied, and then "one to two times the topic's tombstone_age"
 	}
+	m.dropSegmentDeadlines(t, r, due)
 	return due
 }
 

@@ -14,11 +14,11 @@ import (
 
 // checkedEntries returns the entries that make some cuts, with the checks that topics with keys and partitions need (K4).
 // Most cuts share one entry. A topic whose check raises doubts gets its own, since each may have a thousand of them.
-func checkedEntries(ctx context.Context, c *catalog.Catalog, cuts []entry.Cut) (entries [][]byte, _ error) {
+func (e *Enforcer) checkedEntries(ctx context.Context, cuts []entry.Cut) (entries [][]byte, _ error) {
 	var shared []entry.Cut
 	byTopic := make(map[string][]entry.Cut)
 	for _, cut := range cuts {
-		t, err := c.FindID(cut.Topic)
+		t, err := e.cfg.Catalog.FindID(cut.Topic)
 		switch {
 		case errors.Is(err, catalog.ErrNotFound):
 		case err != nil:
@@ -38,7 +38,7 @@ func checkedEntries(ctx context.Context, c *catalog.Catalog, cuts []entry.Cut) (
 		for _, cut := range byTopic[base] {
 			floors[cut.Topic] = max(floors[cut.Topic], cut.Floor)
 		}
-		switch check, err := c.Keys.CheckCuts(ctx, base, floors, until); {
+		switch check, err := e.cfg.CheckCuts(ctx, base, floors, until); {
 		case err != nil:
 			return nil, err
 		case check == nil: // the topic is deleted

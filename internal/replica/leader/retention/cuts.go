@@ -45,7 +45,8 @@ type Plan struct {
 	// unsettled names the topics that the next plan must visit again even if they do not change, since their own limits
 	// may then need a cut.
 	unsettled []string
-	refusal   error // why the second check has kept some cuts out of the plan
+	flushTo   record.Position // the log must be packed up to here before a retention.bytes can apply
+	refusal   error           // why the second check has kept some cuts out of the plan
 }
 
 // errMoved says that packing or compaction has changed what a plan has measured.
@@ -129,6 +130,8 @@ func (x *planning) applyOwnLimits(t *catalog.Topic) (isShared bool) {
 		// A cut knows nothing of jobs, so it would delete the unfinished ones. A keeper handles these topics.
 	case x.IsExempt(t.Name):
 		isUnsettled = true
+	case t.Config.RetainSize > 0 && countsPacked(x.Catalog, t):
+		isUnsettled = x.applyPackedSize(t)
 	case t.Config.RetainSize > 0:
 		to := x.floorForSize(t)
 		if to > t.Floor && x.passes(checkTopicSize(x.Catalog, *t, to)) {

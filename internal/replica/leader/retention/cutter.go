@@ -96,6 +96,9 @@ func (c *cutter) round(ctx context.Context, b basis, now clock.Time) (isComplete
 			c.cfg.Logger.Info("lowest position moved", "topic", t.Name, "position", cuts[0].Floor, "topics", len(plan.Cuts))
 		}
 	}
+	if plan.flushTo > 0 {
+		c.cfg.FlushTo(plan.flushTo)
+	}
 	if c.needsFlush(&plan) {
 		log := c.cfg.Log
 		c.cfg.FlushTo(record.Position(log.OffsetWithin(c.logBytesFrom(0) - plan.Excess)))
@@ -151,7 +154,7 @@ func (c *cutter) plan(ctx context.Context, b basis, now clock.Time) (plan Plan, 
 // The state machine compares each topic's own settings, which a cut carries. The leader must compare the rest here: the
 // cluster's limits, the topic blocks and dead_age.
 func (l leader) commitCuts(ctx context.Context, b basis, plan *Plan, cuts []entry.Cut, outdated map[string]record.TopicConfig) error {
-	entries, err := checkedEntries(ctx, l.cfg.Catalog, cuts)
+	entries, err := l.checkedEntries(ctx, cuts)
 	for i := 0; i < len(entries) && err == nil; i++ {
 		err = l.commitEntry(ctx, b, plan, cuts, outdated, entries[i])
 	}

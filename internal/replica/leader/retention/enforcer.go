@@ -19,6 +19,7 @@ import (
 	"github.com/logd-io/logd/internal/base/atrest"
 	"github.com/logd-io/logd/internal/base/clock"
 	"github.com/logd-io/logd/internal/replica/leader/lead"
+	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/wire/record"
@@ -48,6 +49,8 @@ type Config struct {
 	Outdated func() map[string]record.TopicConfig
 	// ForgetDead drops up to n of a queue's oldest dead jobs, and returns how many.
 	ForgetDead func(ctx context.Context, queue *machine.Consumer, n int) (int, error)
+	// CheckCuts is catalog.Keys.CheckCuts, but first saves the tombstones that other partitions still need.
+	CheckCuts func(ctx context.Context, base string, floors map[uint64]record.Position, until time.Time) (*entry.CutCheck, error)
 	// FlushTo asks the packer to pack the records below a position.
 	FlushTo func(record.Position)
 	// SpareBytes returns the disk space that nothing else needs. If it is nil, no record waits for a reader; see ReportStart.

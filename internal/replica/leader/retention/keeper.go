@@ -208,6 +208,9 @@ func (k *keeper) setFull(ctx context.Context, s *keepSurvey) error {
 func (k *keeper) raiseFloor(ctx context.Context, s *keepSurvey, limits Limits, now clock.Time) error {
 	t := k.topic
 	offset, err := k.offsetWithin(s, uint64(limits.Bytes))
+	if err == nil {
+		offset, err = k.sparePacked(t, offset)
+	}
 	if err == nil && limits.Age > 0 && s.floor.Offset < s.limit.Offset {
 		offset, err = k.offsetByAge(s, offset, limits.Age, now)
 	}
@@ -231,7 +234,7 @@ func (k *keeper) raiseFloor(ctx context.Context, s *keepSurvey, limits Limits, n
 		return err
 	}
 	floors := map[uint64]record.Position{t.ID: to.Position}
-	check, err := k.cfg.Catalog.Keys.CheckCuts(ctx, record.BaseTopic(t.Name), floors, time.Now().Add(catalog.IndexPatience))
+	check, err := k.cfg.CheckCuts(ctx, record.BaseTopic(t.Name), floors, time.Now().Add(catalog.IndexPatience))
 	if err != nil {
 		return err
 	}

@@ -90,9 +90,12 @@ func (m *Machine) setConfig(t *Topic, c record.TopicConfig) {
 	defer m.topics.reindex(t, t.FloorKey())
 	t.noteAppendOnly(&c)
 	m.setKeyMode(t, &c)
-	if m.topics.Format >= entry.Format5 {
+	switch {
+	case m.topics.Format >= entry.Format6:
+		t.KafkaSettings = kafkaconf.FollowWithSize(t.KafkaSettings, t.Config, c)
+	case m.topics.Format >= entry.Format5:
 		t.KafkaSettings = kafkaconf.FollowWithFactor(t.KafkaSettings, t.Config, c)
-	} else {
+	default:
 		t.KafkaSettings = kafkaconf.Follow(t.KafkaSettings, t.Config, c)
 	}
 	t.Config = c
