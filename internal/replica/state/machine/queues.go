@@ -51,9 +51,6 @@ func (m *Machine) applyToJobs(c *Consumer, mark *record.Mark, rules *jobs.Rules)
 
 // noteJobs must follow every change of c.Jobs. c is a row from Insert or Edit.
 func (s *topics) noteJobs(c *Consumer) {
-	if s.Format >= entry.Format6 {
-		c.Jobs.DropSettled() // pages of older backups and mirrors may bring some
-	}
 	now := c.Jobs.Summary()
 	s.JobRows += now.Rows - c.JobRows
 	s.owners.add(c, holdings{rows: now.Rows - c.JobRows})
