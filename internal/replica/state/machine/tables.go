@@ -112,6 +112,7 @@ func (o *Origin) fields(c *row.Codec) {
 	row.Int(c, 8, &o.Lowest)
 	row.Int(c, 9, &o.Clean)
 	row.Int(c, 10, &o.Through)
+	c.Bool(20, &o.AwaitsQueues)
 }
 
 // restoreTopic checks and indexes a topic from a checkpoint of a log that ends at next.
@@ -140,6 +141,9 @@ var consumerSchema = &table.Schema[record.Consumer, Consumer]{
 		row.Int(c, 16, &k.OldHolesEnd)
 		row.Message(c, 20, &k.Run, (*entry.Run).Fields)
 		c.Bool(21, &k.MayRepeat)
+		c.Bool(22, &k.IsOfReader)
+		row.Int(c, 23, &k.LeasedAt)
+		row.Int(c, 24, &k.Unreported)
 	},
 }
 
