@@ -150,7 +150,9 @@ type DescribeRequest struct {
 	// The newest format that both the caller and its target can store. Below 5, one of them is too old.
 	Format uint32 `protobuf:"varint,7,opt,name=format,proto3" json:"format,omitempty"`
 	// The name of a topic for Description.last_erasure. The topic need not exist.
-	ErasuresOf    string `protobuf:"bytes,8,opt,name=erasures_of,json=erasuresOf,proto3" json:"erasures_of,omitempty"`
+	ErasuresOf string `protobuf:"bytes,8,opt,name=erasures_of,json=erasuresOf,proto3" json:"erasures_of,omitempty"`
+	// For Description.erasures: maps the id of a topic, which may be deleted, to the time of the last erasure that its copy has followed.
+	Erased        map[uint64]int64 `protobuf:"bytes,12,rep,name=erased,proto3" json:"erased,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -241,6 +243,13 @@ func (x *DescribeRequest) GetErasuresOf() string {
 	return ""
 }
 
+func (x *DescribeRequest) GetErased() map[uint64]int64 {
+	if x != nil {
+		return x.Erased
+	}
+	return nil
+}
+
 // MirrorQueue is a queue. Further messages with the same head add sums.
 type MirrorQueue struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -323,7 +332,9 @@ type Description struct {
 	// The topics' changes were too large. The next description has further ones.
 	Partial bool `protobuf:"varint,9,opt,name=partial,proto3" json:"partial,omitempty"`
 	// Set if the request has erasures_of.
-	LastErasure   *LastErasure `protobuf:"bytes,10,opt,name=last_erasure,json=lastErasure,proto3" json:"last_erasure,omitempty"`
+	LastErasure *LastErasure `protobuf:"bytes,10,opt,name=last_erasure,json=lastErasure,proto3" json:"last_erasure,omitempty"`
+	// The erasures that follow those in DescribeRequest.erased, oldest first for each topic. Further ones may exist.
+	Erasures      []*MirrorErasure `protobuf:"bytes,14,rep,name=erasures,proto3" json:"erasures,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -428,6 +439,155 @@ func (x *Description) GetLastErasure() *LastErasure {
 	return nil
 }
 
+func (x *Description) GetErasures() []*MirrorErasure {
+	if x != nil {
+		return x.Erasures
+	}
+	return nil
+}
+
+// MirrorErasure is an erasure in a topic of the source.
+type MirrorErasure struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	TopicId uint64                 `protobuf:"varint,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	// Unix nanoseconds. It rises with each erasure of the topic.
+	Time int64 `protobuf:"varint,2,opt,name=time,proto3" json:"time,omitempty"`
+	// Pairs of offsets: the first of a range, and the one after its last.
+	Ranges []uint64 `protobuf:"varint,3,rep,packed,name=ranges,proto3" json:"ranges,omitempty"`
+	// It has erased all records, with one range, and the topic was trimmed.
+	All bool `protobuf:"varint,4,opt,name=all,proto3" json:"all,omitempty"`
+	// Only in a CopyRequest: the name of the copy.
+	Topic         string `protobuf:"bytes,5,opt,name=topic,proto3" json:"topic,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MirrorErasure) Reset() {
+	*x = MirrorErasure{}
+	mi := &file_node_v1_mirror_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MirrorErasure) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MirrorErasure) ProtoMessage() {}
+
+func (x *MirrorErasure) ProtoReflect() protoreflect.Message {
+	mi := &file_node_v1_mirror_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MirrorErasure.ProtoReflect.Descriptor instead.
+func (*MirrorErasure) Descriptor() ([]byte, []int) {
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *MirrorErasure) GetTopicId() uint64 {
+	if x != nil {
+		return x.TopicId
+	}
+	return 0
+}
+
+func (x *MirrorErasure) GetTime() int64 {
+	if x != nil {
+		return x.Time
+	}
+	return 0
+}
+
+func (x *MirrorErasure) GetRanges() []uint64 {
+	if x != nil {
+		return x.Ranges
+	}
+	return nil
+}
+
+func (x *MirrorErasure) GetAll() bool {
+	if x != nil {
+		return x.All
+	}
+	return false
+}
+
+func (x *MirrorErasure) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+// MirrorErasures has the times of some erasures of a topic, as in machine.TopicErasures.
+type MirrorErasures struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Last          int64                  `protobuf:"varint,1,opt,name=last,proto3" json:"last,omitempty"`
+	Forgotten     int64                  `protobuf:"varint,2,opt,name=forgotten,proto3" json:"forgotten,omitempty"`
+	LastAsCopy    int64                  `protobuf:"varint,3,opt,name=last_as_copy,json=lastAsCopy,proto3" json:"last_as_copy,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MirrorErasures) Reset() {
+	*x = MirrorErasures{}
+	mi := &file_node_v1_mirror_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MirrorErasures) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MirrorErasures) ProtoMessage() {}
+
+func (x *MirrorErasures) ProtoReflect() protoreflect.Message {
+	mi := &file_node_v1_mirror_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MirrorErasures.ProtoReflect.Descriptor instead.
+func (*MirrorErasures) Descriptor() ([]byte, []int) {
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *MirrorErasures) GetLast() int64 {
+	if x != nil {
+		return x.Last
+	}
+	return 0
+}
+
+func (x *MirrorErasures) GetForgotten() int64 {
+	if x != nil {
+		return x.Forgotten
+	}
+	return 0
+}
+
+func (x *MirrorErasures) GetLastAsCopy() int64 {
+	if x != nil {
+		return x.LastAsCopy
+	}
+	return 0
+}
+
 // LastErasure says when records were last erased under a topic's name, or that of its dead letters.
 type LastErasure struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -441,7 +601,7 @@ type LastErasure struct {
 
 func (x *LastErasure) Reset() {
 	*x = LastErasure{}
-	mi := &file_node_v1_mirror_proto_msgTypes[3]
+	mi := &file_node_v1_mirror_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -453,7 +613,7 @@ func (x *LastErasure) String() string {
 func (*LastErasure) ProtoMessage() {}
 
 func (x *LastErasure) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_mirror_proto_msgTypes[3]
+	mi := &file_node_v1_mirror_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -466,7 +626,7 @@ func (x *LastErasure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LastErasure.ProtoReflect.Descriptor instead.
 func (*LastErasure) Descriptor() ([]byte, []int) {
-	return file_node_v1_mirror_proto_rawDescGZIP(), []int{3}
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *LastErasure) GetUnixNano() int64 {
@@ -501,7 +661,7 @@ type MirrorLink struct {
 
 func (x *MirrorLink) Reset() {
 	*x = MirrorLink{}
-	mi := &file_node_v1_mirror_proto_msgTypes[4]
+	mi := &file_node_v1_mirror_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -513,7 +673,7 @@ func (x *MirrorLink) String() string {
 func (*MirrorLink) ProtoMessage() {}
 
 func (x *MirrorLink) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_mirror_proto_msgTypes[4]
+	mi := &file_node_v1_mirror_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -526,7 +686,7 @@ func (x *MirrorLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorLink.ProtoReflect.Descriptor instead.
 func (*MirrorLink) Descriptor() ([]byte, []int) {
-	return file_node_v1_mirror_proto_rawDescGZIP(), []int{4}
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *MirrorLink) GetPeer() string {
@@ -631,8 +791,9 @@ type MirrorTopic struct {
 	HasTransactions bool               `protobuf:"varint,32,opt,name=has_transactions,json=hasTransactions,proto3" json:"has_transactions,omitempty"`
 	Open            []*OpenTransaction `protobuf:"bytes,33,rep,name=open,proto3" json:"open,omitempty"`
 	// The leader's configuration has a topic block of this name, so the topic cannot be deleted.
-	Declared bool           `protobuf:"varint,34,opt,name=declared,proto3" json:"declared,omitempty"`
-	Settings *TopicSettings `protobuf:"bytes,35,opt,name=settings,proto3" json:"settings,omitempty"`
+	Declared bool            `protobuf:"varint,34,opt,name=declared,proto3" json:"declared,omitempty"`
+	Settings *TopicSettings  `protobuf:"bytes,35,opt,name=settings,proto3" json:"settings,omitempty"`
+	Erasures *MirrorErasures `protobuf:"bytes,45,opt,name=erasures,proto3" json:"erasures,omitempty"`
 	// As in OffsetsResponse. No batch covers these offsets, and a stream announces the topic when it passes them. It needs format 6.
 	Gaps []uint64 `protobuf:"varint,60,rep,packed,name=gaps,proto3" json:"gaps,omitempty"`
 	// Protocol 5 has these in place of settings. Nodes send both, and only package apiconf needs to know.
@@ -651,7 +812,7 @@ type MirrorTopic struct {
 
 func (x *MirrorTopic) Reset() {
 	*x = MirrorTopic{}
-	mi := &file_node_v1_mirror_proto_msgTypes[5]
+	mi := &file_node_v1_mirror_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -663,7 +824,7 @@ func (x *MirrorTopic) String() string {
 func (*MirrorTopic) ProtoMessage() {}
 
 func (x *MirrorTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_mirror_proto_msgTypes[5]
+	mi := &file_node_v1_mirror_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -676,7 +837,7 @@ func (x *MirrorTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorTopic.ProtoReflect.Descriptor instead.
 func (*MirrorTopic) Descriptor() ([]byte, []int) {
-	return file_node_v1_mirror_proto_rawDescGZIP(), []int{5}
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *MirrorTopic) GetName() string {
@@ -868,6 +1029,13 @@ func (x *MirrorTopic) GetSettings() *TopicSettings {
 	return nil
 }
 
+func (x *MirrorTopic) GetErasures() *MirrorErasures {
+	if x != nil {
+		return x.Erasures
+	}
+	return nil
+}
+
 func (x *MirrorTopic) GetGaps() []uint64 {
 	if x != nil {
 		return x.Gaps
@@ -962,7 +1130,7 @@ type MirrorCompaction struct {
 
 func (x *MirrorCompaction) Reset() {
 	*x = MirrorCompaction{}
-	mi := &file_node_v1_mirror_proto_msgTypes[6]
+	mi := &file_node_v1_mirror_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -974,7 +1142,7 @@ func (x *MirrorCompaction) String() string {
 func (*MirrorCompaction) ProtoMessage() {}
 
 func (x *MirrorCompaction) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_mirror_proto_msgTypes[6]
+	mi := &file_node_v1_mirror_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -987,7 +1155,7 @@ func (x *MirrorCompaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorCompaction.ProtoReflect.Descriptor instead.
 func (*MirrorCompaction) Descriptor() ([]byte, []int) {
-	return file_node_v1_mirror_proto_rawDescGZIP(), []int{6}
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *MirrorCompaction) GetClean() uint64 {
@@ -1064,6 +1232,8 @@ type MirrorOrigin struct {
 	// The highest MirrorCompaction.through that a mirror has reported.
 	Through  uint64         `protobuf:"varint,14,opt,name=through,proto3" json:"through,omitempty"`
 	Settings *TopicSettings `protobuf:"bytes,19,opt,name=settings,proto3" json:"settings,omitempty"`
+	// The time of the last erasure of the source that the copy has followed.
+	Erased int64 `protobuf:"varint,25,opt,name=erased,proto3" json:"erased,omitempty"`
 	// Protocol 5 has these in place of settings. Nodes send both, and only package apiconf needs to know.
 	RetainNanos        int64  `protobuf:"varint,5,opt,name=retain_nanos,json=retainNanos,proto3" json:"retain_nanos,omitempty"`
 	RetainBytes        int64  `protobuf:"varint,7,opt,name=retain_bytes,json=retainBytes,proto3" json:"retain_bytes,omitempty"`
@@ -1080,7 +1250,7 @@ type MirrorOrigin struct {
 
 func (x *MirrorOrigin) Reset() {
 	*x = MirrorOrigin{}
-	mi := &file_node_v1_mirror_proto_msgTypes[7]
+	mi := &file_node_v1_mirror_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1092,7 +1262,7 @@ func (x *MirrorOrigin) String() string {
 func (*MirrorOrigin) ProtoMessage() {}
 
 func (x *MirrorOrigin) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_mirror_proto_msgTypes[7]
+	mi := &file_node_v1_mirror_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1105,7 +1275,7 @@ func (x *MirrorOrigin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorOrigin.ProtoReflect.Descriptor instead.
 func (*MirrorOrigin) Descriptor() ([]byte, []int) {
-	return file_node_v1_mirror_proto_rawDescGZIP(), []int{7}
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *MirrorOrigin) GetClusterId() string {
@@ -1176,6 +1346,13 @@ func (x *MirrorOrigin) GetSettings() *TopicSettings {
 		return x.Settings
 	}
 	return nil
+}
+
+func (x *MirrorOrigin) GetErased() int64 {
+	if x != nil {
+		return x.Erased
+	}
+	return 0
 }
 
 func (x *MirrorOrigin) GetRetainNanos() int64 {
@@ -1269,7 +1446,7 @@ type ReadRequest struct {
 
 func (x *ReadRequest) Reset() {
 	*x = ReadRequest{}
-	mi := &file_node_v1_mirror_proto_msgTypes[8]
+	mi := &file_node_v1_mirror_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1281,7 +1458,7 @@ func (x *ReadRequest) String() string {
 func (*ReadRequest) ProtoMessage() {}
 
 func (x *ReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_mirror_proto_msgTypes[8]
+	mi := &file_node_v1_mirror_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1294,7 +1471,7 @@ func (x *ReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRequest.ProtoReflect.Descriptor instead.
 func (*ReadRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_mirror_proto_rawDescGZIP(), []int{8}
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ReadRequest) GetClusterId() string {
@@ -1380,7 +1557,7 @@ type ReadResponse struct {
 
 func (x *ReadResponse) Reset() {
 	*x = ReadResponse{}
-	mi := &file_node_v1_mirror_proto_msgTypes[9]
+	mi := &file_node_v1_mirror_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1392,7 +1569,7 @@ func (x *ReadResponse) String() string {
 func (*ReadResponse) ProtoMessage() {}
 
 func (x *ReadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_mirror_proto_msgTypes[9]
+	mi := &file_node_v1_mirror_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1405,7 +1582,7 @@ func (x *ReadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadResponse.ProtoReflect.Descriptor instead.
 func (*ReadResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_mirror_proto_rawDescGZIP(), []int{9}
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ReadResponse) GetTopics() []*MirrorTopic {
@@ -1452,7 +1629,7 @@ type MirrorBatch struct {
 
 func (x *MirrorBatch) Reset() {
 	*x = MirrorBatch{}
-	mi := &file_node_v1_mirror_proto_msgTypes[10]
+	mi := &file_node_v1_mirror_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1464,7 +1641,7 @@ func (x *MirrorBatch) String() string {
 func (*MirrorBatch) ProtoMessage() {}
 
 func (x *MirrorBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_mirror_proto_msgTypes[10]
+	mi := &file_node_v1_mirror_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1477,7 +1654,7 @@ func (x *MirrorBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorBatch.ProtoReflect.Descriptor instead.
 func (*MirrorBatch) Descriptor() ([]byte, []int) {
-	return file_node_v1_mirror_proto_rawDescGZIP(), []int{10}
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *MirrorBatch) GetTopic() string {
@@ -1570,14 +1747,16 @@ type CopyRequest struct {
 	Source  string         `protobuf:"bytes,1,opt,name=source,proto3" json:"source,omitempty"`
 	Batches []*MirrorBatch `protobuf:"bytes,2,rep,name=batches,proto3" json:"batches,omitempty"`
 	// The ReadRequest.cleans of their topics. The call fails if a copy has another clean offset.
-	Cleans        map[uint64]uint64 `protobuf:"bytes,3,rep,name=cleans,proto3" json:"cleans,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	Cleans map[uint64]uint64 `protobuf:"bytes,3,rep,name=cleans,proto3" json:"cleans,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	// In place of batches: erasures for the copies to follow, in order.
+	Erasures      []*MirrorErasure `protobuf:"bytes,4,rep,name=erasures,proto3" json:"erasures,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CopyRequest) Reset() {
 	*x = CopyRequest{}
-	mi := &file_node_v1_mirror_proto_msgTypes[11]
+	mi := &file_node_v1_mirror_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1589,7 +1768,7 @@ func (x *CopyRequest) String() string {
 func (*CopyRequest) ProtoMessage() {}
 
 func (x *CopyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_mirror_proto_msgTypes[11]
+	mi := &file_node_v1_mirror_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1602,7 +1781,7 @@ func (x *CopyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyRequest.ProtoReflect.Descriptor instead.
 func (*CopyRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_mirror_proto_rawDescGZIP(), []int{11}
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *CopyRequest) GetSource() string {
@@ -1626,6 +1805,13 @@ func (x *CopyRequest) GetCleans() map[uint64]uint64 {
 	return nil
 }
 
+func (x *CopyRequest) GetErasures() []*MirrorErasure {
+	if x != nil {
+		return x.Erasures
+	}
+	return nil
+}
+
 type CopyResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -1634,7 +1820,7 @@ type CopyResponse struct {
 
 func (x *CopyResponse) Reset() {
 	*x = CopyResponse{}
-	mi := &file_node_v1_mirror_proto_msgTypes[12]
+	mi := &file_node_v1_mirror_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1646,7 +1832,7 @@ func (x *CopyResponse) String() string {
 func (*CopyResponse) ProtoMessage() {}
 
 func (x *CopyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_mirror_proto_msgTypes[12]
+	mi := &file_node_v1_mirror_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1659,7 +1845,7 @@ func (x *CopyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyResponse.ProtoReflect.Descriptor instead.
 func (*CopyResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_mirror_proto_rawDescGZIP(), []int{12}
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{14}
 }
 
 type MirrorChangeRequest struct {
@@ -1674,7 +1860,7 @@ type MirrorChangeRequest struct {
 
 func (x *MirrorChangeRequest) Reset() {
 	*x = MirrorChangeRequest{}
-	mi := &file_node_v1_mirror_proto_msgTypes[13]
+	mi := &file_node_v1_mirror_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1686,7 +1872,7 @@ func (x *MirrorChangeRequest) String() string {
 func (*MirrorChangeRequest) ProtoMessage() {}
 
 func (x *MirrorChangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_mirror_proto_msgTypes[13]
+	mi := &file_node_v1_mirror_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1699,7 +1885,7 @@ func (x *MirrorChangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorChangeRequest.ProtoReflect.Descriptor instead.
 func (*MirrorChangeRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_mirror_proto_rawDescGZIP(), []int{13}
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *MirrorChangeRequest) GetClusterId() string {
@@ -1727,7 +1913,7 @@ type MirrorChangeResponse struct {
 
 func (x *MirrorChangeResponse) Reset() {
 	*x = MirrorChangeResponse{}
-	mi := &file_node_v1_mirror_proto_msgTypes[14]
+	mi := &file_node_v1_mirror_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1739,7 +1925,7 @@ func (x *MirrorChangeResponse) String() string {
 func (*MirrorChangeResponse) ProtoMessage() {}
 
 func (x *MirrorChangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_mirror_proto_msgTypes[14]
+	mi := &file_node_v1_mirror_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1752,7 +1938,7 @@ func (x *MirrorChangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorChangeResponse.ProtoReflect.Descriptor instead.
 func (*MirrorChangeResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_mirror_proto_rawDescGZIP(), []int{14}
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *MirrorChangeResponse) GetRefusal() string {
@@ -1772,7 +1958,7 @@ type StartTopicRequest struct {
 
 func (x *StartTopicRequest) Reset() {
 	*x = StartTopicRequest{}
-	mi := &file_node_v1_mirror_proto_msgTypes[15]
+	mi := &file_node_v1_mirror_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1784,7 +1970,7 @@ func (x *StartTopicRequest) String() string {
 func (*StartTopicRequest) ProtoMessage() {}
 
 func (x *StartTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_mirror_proto_msgTypes[15]
+	mi := &file_node_v1_mirror_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1797,7 +1983,7 @@ func (x *StartTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartTopicRequest.ProtoReflect.Descriptor instead.
 func (*StartTopicRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_mirror_proto_rawDescGZIP(), []int{15}
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *StartTopicRequest) GetTopic() string {
@@ -1822,7 +2008,7 @@ type StartTopicResponse struct {
 
 func (x *StartTopicResponse) Reset() {
 	*x = StartTopicResponse{}
-	mi := &file_node_v1_mirror_proto_msgTypes[16]
+	mi := &file_node_v1_mirror_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1834,7 +2020,7 @@ func (x *StartTopicResponse) String() string {
 func (*StartTopicResponse) ProtoMessage() {}
 
 func (x *StartTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_mirror_proto_msgTypes[16]
+	mi := &file_node_v1_mirror_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1847,7 +2033,7 @@ func (x *StartTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartTopicResponse.ProtoReflect.Descriptor instead.
 func (*StartTopicResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_mirror_proto_rawDescGZIP(), []int{16}
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{18}
 }
 
 // AwaitedTransaction is a transaction that is open in a copy.
@@ -1862,7 +2048,7 @@ type AwaitedTransaction struct {
 
 func (x *AwaitedTransaction) Reset() {
 	*x = AwaitedTransaction{}
-	mi := &file_node_v1_mirror_proto_msgTypes[17]
+	mi := &file_node_v1_mirror_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1874,7 +2060,7 @@ func (x *AwaitedTransaction) String() string {
 func (*AwaitedTransaction) ProtoMessage() {}
 
 func (x *AwaitedTransaction) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_mirror_proto_msgTypes[17]
+	mi := &file_node_v1_mirror_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1887,7 +2073,7 @@ func (x *AwaitedTransaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwaitedTransaction.ProtoReflect.Descriptor instead.
 func (*AwaitedTransaction) Descriptor() ([]byte, []int) {
-	return file_node_v1_mirror_proto_rawDescGZIP(), []int{17}
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *AwaitedTransaction) GetTopicId() uint64 {
@@ -1908,7 +2094,7 @@ var File_node_v1_mirror_proto protoreflect.FileDescriptor
 
 const file_node_v1_mirror_proto_rawDesc = "" +
 	"\n" +
-	"\x14node/v1/mirror.proto\x12\anode.v1\x1a\x12node/v1/node.proto\"\xd6\x03\n" +
+	"\x14node/v1/mirror.proto\x12\anode.v1\x1a\x12node/v1/node.proto\"\xcf\x04\n" +
 	"\x0fDescribeRequest\x12\x1a\n" +
 	"\bpatterns\x18\x01 \x03(\tR\bpatterns\x12<\n" +
 	"\x06copied\x18\x02 \x03(\v2$.node.v1.DescribeRequest.CopiedEntryR\x06copied\x129\n" +
@@ -1919,21 +2105,25 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\x04held\x18\x06 \x03(\v2\x14.node.v1.MirrorQueueR\x04held\x12\x16\n" +
 	"\x06format\x18\a \x01(\rR\x06format\x12\x1f\n" +
 	"\verasures_of\x18\b \x01(\tR\n" +
-	"erasuresOf\x1a9\n" +
+	"erasuresOf\x12<\n" +
+	"\x06erased\x18\f \x03(\v2$.node.v1.DescribeRequest.ErasedEntryR\x06erased\x1a9\n" +
 	"\vCopiedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\x1a8\n" +
 	"\n" +
 	"DatedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xbf\x01\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\x1a9\n" +
+	"\vErasedEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xbf\x01\n" +
 	"\vMirrorQueue\x12\x12\n" +
 	"\x04head\x18\x01 \x01(\fR\x04head\x12)\n" +
 	"\x10first_unfinished\x18\x02 \x01(\x04R\x0ffirstUnfinished\x122\n" +
 	"\x04sums\x18\x04 \x03(\v2\x1e.node.v1.MirrorQueue.SumsEntryR\x04sums\x1a7\n" +
 	"\tSumsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x06R\x05value:\x028\x01J\x04\b\x03\x10\x04\"\xe8\x02\n" +
+	"\x05value\x18\x02 \x01(\x06R\x05value:\x028\x01J\x04\b\x03\x10\x04\"\x9c\x03\n" +
 	"\vDescription\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x18\n" +
@@ -1946,7 +2136,19 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\x06format\x18\b \x01(\rR\x06format\x12\x18\n" +
 	"\apartial\x18\t \x01(\bR\apartial\x127\n" +
 	"\flast_erasure\x18\n" +
-	" \x01(\v2\x14.node.v1.LastErasureR\vlastErasure\"H\n" +
+	" \x01(\v2\x14.node.v1.LastErasureR\vlastErasure\x122\n" +
+	"\berasures\x18\x0e \x03(\v2\x16.node.v1.MirrorErasureR\berasures\"~\n" +
+	"\rMirrorErasure\x12\x19\n" +
+	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x12\n" +
+	"\x04time\x18\x02 \x01(\x03R\x04time\x12\x16\n" +
+	"\x06ranges\x18\x03 \x03(\x04R\x06ranges\x12\x10\n" +
+	"\x03all\x18\x04 \x01(\bR\x03all\x12\x14\n" +
+	"\x05topic\x18\x05 \x01(\tR\x05topic\"d\n" +
+	"\x0eMirrorErasures\x12\x12\n" +
+	"\x04last\x18\x01 \x01(\x03R\x04last\x12\x1c\n" +
+	"\tforgotten\x18\x02 \x01(\x03R\tforgotten\x12 \n" +
+	"\flast_as_copy\x18\x03 \x01(\x03R\n" +
+	"lastAsCopy\"H\n" +
 	"\vLastErasure\x12\x1b\n" +
 	"\tunix_nano\x18\x01 \x01(\x03R\bunixNano\x12\x1c\n" +
 	"\tforgotten\x18\x02 \x01(\bR\tforgotten\"\xda\x01\n" +
@@ -1959,7 +2161,7 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\aversion\x18\x05 \x01(\x04R\aversion\x12\x18\n" +
 	"\areached\x18\x06 \x01(\x04R\areached\x12\x14\n" +
 	"\x05exact\x18\a \x01(\bR\x05exact\x12\x18\n" +
-	"\arestore\x18\b \x01(\bR\arestore\"\xfb\v\n" +
+	"\arestore\x18\b \x01(\bR\arestore\"\xb0\f\n" +
 	"\vMirrorTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x16\n" +
@@ -1990,7 +2192,8 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\x10has_transactions\x18  \x01(\bR\x0fhasTransactions\x12,\n" +
 	"\x04open\x18! \x03(\v2\x18.node.v1.OpenTransactionR\x04open\x12\x1a\n" +
 	"\bdeclared\x18\" \x01(\bR\bdeclared\x122\n" +
-	"\bsettings\x18# \x01(\v2\x16.node.v1.TopicSettingsR\bsettings\x12\x12\n" +
+	"\bsettings\x18# \x01(\v2\x16.node.v1.TopicSettingsR\bsettings\x123\n" +
+	"\berasures\x18- \x01(\v2\x17.node.v1.MirrorErasuresR\berasures\x12\x12\n" +
 	"\x04gaps\x18< \x03(\x04R\x04gaps\x12!\n" +
 	"\fretain_nanos\x18\x05 \x01(\x03R\vretainNanos\x12!\n" +
 	"\fretain_bytes\x18\r \x01(\x03R\vretainBytes\x12'\n" +
@@ -2022,7 +2225,7 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"minHorizon\x12\x1d\n" +
 	"\n" +
 	"erased_end\x18\a \x01(\x04R\terasedEnd\x12$\n" +
-	"\x0ekept_nulls_end\x18\b \x01(\x04R\fkeptNullsEnd\"\xea\x04\n" +
+	"\x0ekept_nulls_end\x18\b \x01(\x04R\fkeptNullsEnd\"\x82\x05\n" +
 	"\fMirrorOrigin\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x19\n" +
@@ -2035,7 +2238,8 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	" \x01(\x04R\x06lowest\x12\x14\n" +
 	"\x05clean\x18\r \x01(\x04R\x05clean\x12\x18\n" +
 	"\athrough\x18\x0e \x01(\x04R\athrough\x122\n" +
-	"\bsettings\x18\x13 \x01(\v2\x16.node.v1.TopicSettingsR\bsettings\x12!\n" +
+	"\bsettings\x18\x13 \x01(\v2\x16.node.v1.TopicSettingsR\bsettings\x12\x16\n" +
+	"\x06erased\x18\x19 \x01(\x03R\x06erased\x12!\n" +
 	"\fretain_nanos\x18\x05 \x01(\x03R\vretainNanos\x12!\n" +
 	"\fretain_bytes\x18\a \x01(\x03R\vretainBytes\x12'\n" +
 	"\x0fkeep_unfinished\x18\b \x01(\bR\x0ekeepUnfinished\x12\x12\n" +
@@ -2086,11 +2290,12 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\x03run\x18\n" +
 	" \x01(\fR\x03run\x12:\n" +
 	"\vtransaction\x18\v \x01(\v2\x18.node.v1.OpenTransactionR\vtransaction\x12\x18\n" +
-	"\aoutcome\x18\f \x01(\fR\aoutcome\"\xca\x01\n" +
+	"\aoutcome\x18\f \x01(\fR\aoutcome\"\xfe\x01\n" +
 	"\vCopyRequest\x12\x16\n" +
 	"\x06source\x18\x01 \x01(\tR\x06source\x12.\n" +
 	"\abatches\x18\x02 \x03(\v2\x14.node.v1.MirrorBatchR\abatches\x128\n" +
-	"\x06cleans\x18\x03 \x03(\v2 .node.v1.CopyRequest.CleansEntryR\x06cleans\x1a9\n" +
+	"\x06cleans\x18\x03 \x03(\v2 .node.v1.CopyRequest.CleansEntryR\x06cleans\x122\n" +
+	"\berasures\x18\x04 \x03(\v2\x16.node.v1.MirrorErasureR\berasures\x1a9\n" +
 	"\vCleansEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\x0e\n" +
@@ -2141,87 +2346,94 @@ func file_node_v1_mirror_proto_rawDescGZIP() []byte {
 }
 
 var file_node_v1_mirror_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_node_v1_mirror_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
+var file_node_v1_mirror_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
 var file_node_v1_mirror_proto_goTypes = []any{
 	(QueueDetail)(0),             // 0: node.v1.QueueDetail
 	(GapRule)(0),                 // 1: node.v1.GapRule
 	(*DescribeRequest)(nil),      // 2: node.v1.DescribeRequest
 	(*MirrorQueue)(nil),          // 3: node.v1.MirrorQueue
 	(*Description)(nil),          // 4: node.v1.Description
-	(*LastErasure)(nil),          // 5: node.v1.LastErasure
-	(*MirrorLink)(nil),           // 6: node.v1.MirrorLink
-	(*MirrorTopic)(nil),          // 7: node.v1.MirrorTopic
-	(*MirrorCompaction)(nil),     // 8: node.v1.MirrorCompaction
-	(*MirrorOrigin)(nil),         // 9: node.v1.MirrorOrigin
-	(*ReadRequest)(nil),          // 10: node.v1.ReadRequest
-	(*ReadResponse)(nil),         // 11: node.v1.ReadResponse
-	(*MirrorBatch)(nil),          // 12: node.v1.MirrorBatch
-	(*CopyRequest)(nil),          // 13: node.v1.CopyRequest
-	(*CopyResponse)(nil),         // 14: node.v1.CopyResponse
-	(*MirrorChangeRequest)(nil),  // 15: node.v1.MirrorChangeRequest
-	(*MirrorChangeResponse)(nil), // 16: node.v1.MirrorChangeResponse
-	(*StartTopicRequest)(nil),    // 17: node.v1.StartTopicRequest
-	(*StartTopicResponse)(nil),   // 18: node.v1.StartTopicResponse
-	(*AwaitedTransaction)(nil),   // 19: node.v1.AwaitedTransaction
-	nil,                          // 20: node.v1.DescribeRequest.CopiedEntry
-	nil,                          // 21: node.v1.DescribeRequest.DatedEntry
-	nil,                          // 22: node.v1.MirrorQueue.SumsEntry
-	nil,                          // 23: node.v1.MirrorTopic.CursorCleansEntry
-	nil,                          // 24: node.v1.MirrorTopic.CursorCommitsEntry
-	nil,                          // 25: node.v1.ReadRequest.OffsetsEntry
-	nil,                          // 26: node.v1.ReadRequest.GapsEntry
-	nil,                          // 27: node.v1.ReadRequest.CleansEntry
-	nil,                          // 28: node.v1.CopyRequest.CleansEntry
-	(*OpenTransaction)(nil),      // 29: node.v1.OpenTransaction
-	(*TopicSettings)(nil),        // 30: node.v1.TopicSettings
+	(*MirrorErasure)(nil),        // 5: node.v1.MirrorErasure
+	(*MirrorErasures)(nil),       // 6: node.v1.MirrorErasures
+	(*LastErasure)(nil),          // 7: node.v1.LastErasure
+	(*MirrorLink)(nil),           // 8: node.v1.MirrorLink
+	(*MirrorTopic)(nil),          // 9: node.v1.MirrorTopic
+	(*MirrorCompaction)(nil),     // 10: node.v1.MirrorCompaction
+	(*MirrorOrigin)(nil),         // 11: node.v1.MirrorOrigin
+	(*ReadRequest)(nil),          // 12: node.v1.ReadRequest
+	(*ReadResponse)(nil),         // 13: node.v1.ReadResponse
+	(*MirrorBatch)(nil),          // 14: node.v1.MirrorBatch
+	(*CopyRequest)(nil),          // 15: node.v1.CopyRequest
+	(*CopyResponse)(nil),         // 16: node.v1.CopyResponse
+	(*MirrorChangeRequest)(nil),  // 17: node.v1.MirrorChangeRequest
+	(*MirrorChangeResponse)(nil), // 18: node.v1.MirrorChangeResponse
+	(*StartTopicRequest)(nil),    // 19: node.v1.StartTopicRequest
+	(*StartTopicResponse)(nil),   // 20: node.v1.StartTopicResponse
+	(*AwaitedTransaction)(nil),   // 21: node.v1.AwaitedTransaction
+	nil,                          // 22: node.v1.DescribeRequest.CopiedEntry
+	nil,                          // 23: node.v1.DescribeRequest.DatedEntry
+	nil,                          // 24: node.v1.DescribeRequest.ErasedEntry
+	nil,                          // 25: node.v1.MirrorQueue.SumsEntry
+	nil,                          // 26: node.v1.MirrorTopic.CursorCleansEntry
+	nil,                          // 27: node.v1.MirrorTopic.CursorCommitsEntry
+	nil,                          // 28: node.v1.ReadRequest.OffsetsEntry
+	nil,                          // 29: node.v1.ReadRequest.GapsEntry
+	nil,                          // 30: node.v1.ReadRequest.CleansEntry
+	nil,                          // 31: node.v1.CopyRequest.CleansEntry
+	(*OpenTransaction)(nil),      // 32: node.v1.OpenTransaction
+	(*TopicSettings)(nil),        // 33: node.v1.TopicSettings
 }
 var file_node_v1_mirror_proto_depIdxs = []int32{
-	20, // 0: node.v1.DescribeRequest.copied:type_name -> node.v1.DescribeRequest.CopiedEntry
-	21, // 1: node.v1.DescribeRequest.dated:type_name -> node.v1.DescribeRequest.DatedEntry
+	22, // 0: node.v1.DescribeRequest.copied:type_name -> node.v1.DescribeRequest.CopiedEntry
+	23, // 1: node.v1.DescribeRequest.dated:type_name -> node.v1.DescribeRequest.DatedEntry
 	0,  // 2: node.v1.DescribeRequest.queue_detail:type_name -> node.v1.QueueDetail
 	3,  // 3: node.v1.DescribeRequest.held:type_name -> node.v1.MirrorQueue
-	22, // 4: node.v1.MirrorQueue.sums:type_name -> node.v1.MirrorQueue.SumsEntry
-	6,  // 5: node.v1.Description.links:type_name -> node.v1.MirrorLink
-	7,  // 6: node.v1.Description.topics:type_name -> node.v1.MirrorTopic
-	5,  // 7: node.v1.Description.last_erasure:type_name -> node.v1.LastErasure
-	9,  // 8: node.v1.MirrorTopic.origin:type_name -> node.v1.MirrorOrigin
-	3,  // 9: node.v1.MirrorTopic.queues:type_name -> node.v1.MirrorQueue
-	8,  // 10: node.v1.MirrorTopic.compaction:type_name -> node.v1.MirrorCompaction
-	23, // 11: node.v1.MirrorTopic.cursor_cleans:type_name -> node.v1.MirrorTopic.CursorCleansEntry
-	24, // 12: node.v1.MirrorTopic.cursor_commits:type_name -> node.v1.MirrorTopic.CursorCommitsEntry
-	29, // 13: node.v1.MirrorTopic.open:type_name -> node.v1.OpenTransaction
-	30, // 14: node.v1.MirrorTopic.settings:type_name -> node.v1.TopicSettings
-	30, // 15: node.v1.MirrorOrigin.settings:type_name -> node.v1.TopicSettings
-	25, // 16: node.v1.ReadRequest.offsets:type_name -> node.v1.ReadRequest.OffsetsEntry
-	26, // 17: node.v1.ReadRequest.gaps:type_name -> node.v1.ReadRequest.GapsEntry
-	27, // 18: node.v1.ReadRequest.cleans:type_name -> node.v1.ReadRequest.CleansEntry
-	19, // 19: node.v1.ReadRequest.awaited:type_name -> node.v1.AwaitedTransaction
-	7,  // 20: node.v1.ReadResponse.topics:type_name -> node.v1.MirrorTopic
-	12, // 21: node.v1.ReadResponse.batches:type_name -> node.v1.MirrorBatch
-	29, // 22: node.v1.MirrorBatch.transaction:type_name -> node.v1.OpenTransaction
-	12, // 23: node.v1.CopyRequest.batches:type_name -> node.v1.MirrorBatch
-	28, // 24: node.v1.CopyRequest.cleans:type_name -> node.v1.CopyRequest.CleansEntry
-	29, // 25: node.v1.AwaitedTransaction.transaction:type_name -> node.v1.OpenTransaction
-	1,  // 26: node.v1.ReadRequest.GapsEntry.value:type_name -> node.v1.GapRule
-	2,  // 27: node.v1.Mirror.DescribePages:input_type -> node.v1.DescribeRequest
-	10, // 28: node.v1.Mirror.ReadPages:input_type -> node.v1.ReadRequest
-	13, // 29: node.v1.Mirror.Copy:input_type -> node.v1.CopyRequest
-	15, // 30: node.v1.Mirror.ChangeLink:input_type -> node.v1.MirrorChangeRequest
-	15, // 31: node.v1.Mirror.ChangeCopies:input_type -> node.v1.MirrorChangeRequest
-	17, // 32: node.v1.Mirror.StartTopic:input_type -> node.v1.StartTopicRequest
-	2,  // 33: node.v1.Mirror.Describe:input_type -> node.v1.DescribeRequest
-	4,  // 34: node.v1.Mirror.DescribePages:output_type -> node.v1.Description
-	11, // 35: node.v1.Mirror.ReadPages:output_type -> node.v1.ReadResponse
-	14, // 36: node.v1.Mirror.Copy:output_type -> node.v1.CopyResponse
-	16, // 37: node.v1.Mirror.ChangeLink:output_type -> node.v1.MirrorChangeResponse
-	16, // 38: node.v1.Mirror.ChangeCopies:output_type -> node.v1.MirrorChangeResponse
-	18, // 39: node.v1.Mirror.StartTopic:output_type -> node.v1.StartTopicResponse
-	4,  // 40: node.v1.Mirror.Describe:output_type -> node.v1.Description
-	34, // [34:41] is the sub-list for method output_type
-	27, // [27:34] is the sub-list for method input_type
-	27, // [27:27] is the sub-list for extension type_name
-	27, // [27:27] is the sub-list for extension extendee
-	0,  // [0:27] is the sub-list for field type_name
+	24, // 4: node.v1.DescribeRequest.erased:type_name -> node.v1.DescribeRequest.ErasedEntry
+	25, // 5: node.v1.MirrorQueue.sums:type_name -> node.v1.MirrorQueue.SumsEntry
+	8,  // 6: node.v1.Description.links:type_name -> node.v1.MirrorLink
+	9,  // 7: node.v1.Description.topics:type_name -> node.v1.MirrorTopic
+	7,  // 8: node.v1.Description.last_erasure:type_name -> node.v1.LastErasure
+	5,  // 9: node.v1.Description.erasures:type_name -> node.v1.MirrorErasure
+	11, // 10: node.v1.MirrorTopic.origin:type_name -> node.v1.MirrorOrigin
+	3,  // 11: node.v1.MirrorTopic.queues:type_name -> node.v1.MirrorQueue
+	10, // 12: node.v1.MirrorTopic.compaction:type_name -> node.v1.MirrorCompaction
+	26, // 13: node.v1.MirrorTopic.cursor_cleans:type_name -> node.v1.MirrorTopic.CursorCleansEntry
+	27, // 14: node.v1.MirrorTopic.cursor_commits:type_name -> node.v1.MirrorTopic.CursorCommitsEntry
+	32, // 15: node.v1.MirrorTopic.open:type_name -> node.v1.OpenTransaction
+	33, // 16: node.v1.MirrorTopic.settings:type_name -> node.v1.TopicSettings
+	6,  // 17: node.v1.MirrorTopic.erasures:type_name -> node.v1.MirrorErasures
+	33, // 18: node.v1.MirrorOrigin.settings:type_name -> node.v1.TopicSettings
+	28, // 19: node.v1.ReadRequest.offsets:type_name -> node.v1.ReadRequest.OffsetsEntry
+	29, // 20: node.v1.ReadRequest.gaps:type_name -> node.v1.ReadRequest.GapsEntry
+	30, // 21: node.v1.ReadRequest.cleans:type_name -> node.v1.ReadRequest.CleansEntry
+	21, // 22: node.v1.ReadRequest.awaited:type_name -> node.v1.AwaitedTransaction
+	9,  // 23: node.v1.ReadResponse.topics:type_name -> node.v1.MirrorTopic
+	14, // 24: node.v1.ReadResponse.batches:type_name -> node.v1.MirrorBatch
+	32, // 25: node.v1.MirrorBatch.transaction:type_name -> node.v1.OpenTransaction
+	14, // 26: node.v1.CopyRequest.batches:type_name -> node.v1.MirrorBatch
+	31, // 27: node.v1.CopyRequest.cleans:type_name -> node.v1.CopyRequest.CleansEntry
+	5,  // 28: node.v1.CopyRequest.erasures:type_name -> node.v1.MirrorErasure
+	32, // 29: node.v1.AwaitedTransaction.transaction:type_name -> node.v1.OpenTransaction
+	1,  // 30: node.v1.ReadRequest.GapsEntry.value:type_name -> node.v1.GapRule
+	2,  // 31: node.v1.Mirror.DescribePages:input_type -> node.v1.DescribeRequest
+	12, // 32: node.v1.Mirror.ReadPages:input_type -> node.v1.ReadRequest
+	15, // 33: node.v1.Mirror.Copy:input_type -> node.v1.CopyRequest
+	17, // 34: node.v1.Mirror.ChangeLink:input_type -> node.v1.MirrorChangeRequest
+	17, // 35: node.v1.Mirror.ChangeCopies:input_type -> node.v1.MirrorChangeRequest
+	19, // 36: node.v1.Mirror.StartTopic:input_type -> node.v1.StartTopicRequest
+	2,  // 37: node.v1.Mirror.Describe:input_type -> node.v1.DescribeRequest
+	4,  // 38: node.v1.Mirror.DescribePages:output_type -> node.v1.Description
+	13, // 39: node.v1.Mirror.ReadPages:output_type -> node.v1.ReadResponse
+	16, // 40: node.v1.Mirror.Copy:output_type -> node.v1.CopyResponse
+	18, // 41: node.v1.Mirror.ChangeLink:output_type -> node.v1.MirrorChangeResponse
+	18, // 42: node.v1.Mirror.ChangeCopies:output_type -> node.v1.MirrorChangeResponse
+	20, // 43: node.v1.Mirror.StartTopic:output_type -> node.v1.StartTopicResponse
+	4,  // 44: node.v1.Mirror.Describe:output_type -> node.v1.Description
+	38, // [38:45] is the sub-list for method output_type
+	31, // [31:38] is the sub-list for method input_type
+	31, // [31:31] is the sub-list for extension type_name
+	31, // [31:31] is the sub-list for extension extendee
+	0,  // [0:31] is the sub-list for field type_name
 }
 
 func init() { file_node_v1_mirror_proto_init() }
@@ -2230,14 +2442,14 @@ func file_node_v1_mirror_proto_init() {
 		return
 	}
 	file_node_v1_node_proto_init()
-	file_node_v1_mirror_proto_msgTypes[5].OneofWrappers = []any{}
+	file_node_v1_mirror_proto_msgTypes[7].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_node_v1_mirror_proto_rawDesc), len(file_node_v1_mirror_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   27,
+			NumMessages:   30,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -338,7 +338,7 @@ func (x *GetManyKeysResponse) GetMore() bool {
 
 type KeyResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Unset if the key does not exist.
+	// Unset if the key does not exist, or its newest record is erased.
 	Record *Record `protobuf:"bytes,1,opt,name=record,proto3" json:"record,omitempty"`
 	// The record's partition. It is set if the request has the bare name of a topic with several.
 	Partition *uint32 `protobuf:"varint,2,opt,name=partition,proto3,oneof" json:"partition,omitempty"`

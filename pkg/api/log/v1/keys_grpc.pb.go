@@ -37,7 +37,8 @@ const (
 // Keys needs the permission `consume` for reads, and `produce` for writes. Records from any other
 // way of producing count too, if they have a key.
 type KeysClient interface {
-	// Get returns the newest record of a key, or KEY_NOT_FOUND. With a bare name, it and GetMany cover
+	// Get returns the newest record of a key, or KEY_NOT_FOUND. If that record is erased, the key counts as
+	// absent, and the error has the metadata `erased`. With a bare name, it and GetMany cover
 	// all partitions. They get PARTITIONED if another partition may have lost a newer record.
 	Get(ctx context.Context, in *GetKeyRequest, opts ...grpc.CallOption) (*GetKeyResponse, error)
 	// GetMany returns the newest records of several keys, as of one moment. A topic without keys
@@ -131,7 +132,8 @@ func (c *keysClient) Delete(ctx context.Context, in *DeleteKeyRequest, opts ...g
 // Keys needs the permission `consume` for reads, and `produce` for writes. Records from any other
 // way of producing count too, if they have a key.
 type KeysServer interface {
-	// Get returns the newest record of a key, or KEY_NOT_FOUND. With a bare name, it and GetMany cover
+	// Get returns the newest record of a key, or KEY_NOT_FOUND. If that record is erased, the key counts as
+	// absent, and the error has the metadata `erased`. With a bare name, it and GetMany cover
 	// all partitions. They get PARTITIONED if another partition may have lost a newer record.
 	Get(context.Context, *GetKeyRequest) (*GetKeyResponse, error)
 	// GetMany returns the newest records of several keys, as of one moment. A topic without keys

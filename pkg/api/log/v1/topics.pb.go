@@ -804,6 +804,8 @@ type Topic struct {
 	Protected bool `protobuf:"varint,26,opt,name=protected,proto3" json:"protected,omitempty"`
 	// logd topic restore has not finished the topic, so its clients wait, and its figures may be those of a part.
 	Restoring bool `protobuf:"varint,27,opt,name=restoring,proto3" json:"restoring,omitempty"`
+	// The last raises of the partition's own retention period, oldest first. Digests need them.
+	AgeRaises []*AgeRaise `protobuf:"bytes,33,rep,name=age_raises,json=ageRaises,proto3" json:"age_raises,omitempty"`
 	// How many of the offsets from lowest to next lie in gaps; see TopicOffsetsResponse.
 	GapOffsets    uint64 `protobuf:"varint,35,opt,name=gap_offsets,json=gapOffsets,proto3" json:"gap_offsets,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1029,9 +1031,80 @@ func (x *Topic) GetRestoring() bool {
 	return false
 }
 
+func (x *Topic) GetAgeRaises() []*AgeRaise {
+	if x != nil {
+		return x.AgeRaises
+	}
+	return nil
+}
+
 func (x *Topic) GetGapOffsets() uint64 {
 	if x != nil {
 		return x.GapOffsets
+	}
+	return 0
+}
+
+// AgeRaise is a change to a longer retention period, such as a legal hold.
+type AgeRaise struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Unix nanoseconds. Only a record that was past the former period by then can have expired under it.
+	Time int64 `protobuf:"varint,1,opt,name=time,proto3" json:"time,omitempty"`
+	// The new period. 0: none.
+	RetainSeconds uint64 `protobuf:"varint,2,opt,name=retain_seconds,json=retainSeconds,proto3" json:"retain_seconds,omitempty"`
+	// The partition's next offset then.
+	Next          uint64 `protobuf:"varint,3,opt,name=next,proto3" json:"next,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AgeRaise) Reset() {
+	*x = AgeRaise{}
+	mi := &file_log_v1_topics_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AgeRaise) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AgeRaise) ProtoMessage() {}
+
+func (x *AgeRaise) ProtoReflect() protoreflect.Message {
+	mi := &file_log_v1_topics_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AgeRaise.ProtoReflect.Descriptor instead.
+func (*AgeRaise) Descriptor() ([]byte, []int) {
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *AgeRaise) GetTime() int64 {
+	if x != nil {
+		return x.Time
+	}
+	return 0
+}
+
+func (x *AgeRaise) GetRetainSeconds() uint64 {
+	if x != nil {
+		return x.RetainSeconds
+	}
+	return 0
+}
+
+func (x *AgeRaise) GetNext() uint64 {
+	if x != nil {
+		return x.Next
 	}
 	return 0
 }
@@ -1057,7 +1130,7 @@ type TopicPreview struct {
 
 func (x *TopicPreview) Reset() {
 	*x = TopicPreview{}
-	mi := &file_log_v1_topics_proto_msgTypes[8]
+	mi := &file_log_v1_topics_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1069,7 +1142,7 @@ func (x *TopicPreview) String() string {
 func (*TopicPreview) ProtoMessage() {}
 
 func (x *TopicPreview) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_topics_proto_msgTypes[8]
+	mi := &file_log_v1_topics_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1082,7 +1155,7 @@ func (x *TopicPreview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicPreview.ProtoReflect.Descriptor instead.
 func (*TopicPreview) Descriptor() ([]byte, []int) {
-	return file_log_v1_topics_proto_rawDescGZIP(), []int{8}
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *TopicPreview) GetRetainSeconds() uint64 {
@@ -1138,7 +1211,7 @@ type ListTopicsRequest struct {
 
 func (x *ListTopicsRequest) Reset() {
 	*x = ListTopicsRequest{}
-	mi := &file_log_v1_topics_proto_msgTypes[9]
+	mi := &file_log_v1_topics_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1150,7 +1223,7 @@ func (x *ListTopicsRequest) String() string {
 func (*ListTopicsRequest) ProtoMessage() {}
 
 func (x *ListTopicsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_topics_proto_msgTypes[9]
+	mi := &file_log_v1_topics_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1163,7 +1236,7 @@ func (x *ListTopicsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTopicsRequest.ProtoReflect.Descriptor instead.
 func (*ListTopicsRequest) Descriptor() ([]byte, []int) {
-	return file_log_v1_topics_proto_rawDescGZIP(), []int{9}
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ListTopicsRequest) GetPrefix() string {
@@ -1212,7 +1285,7 @@ type ListTopicsResponse struct {
 
 func (x *ListTopicsResponse) Reset() {
 	*x = ListTopicsResponse{}
-	mi := &file_log_v1_topics_proto_msgTypes[10]
+	mi := &file_log_v1_topics_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1224,7 +1297,7 @@ func (x *ListTopicsResponse) String() string {
 func (*ListTopicsResponse) ProtoMessage() {}
 
 func (x *ListTopicsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_topics_proto_msgTypes[10]
+	mi := &file_log_v1_topics_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1237,7 +1310,7 @@ func (x *ListTopicsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTopicsResponse.ProtoReflect.Descriptor instead.
 func (*ListTopicsResponse) Descriptor() ([]byte, []int) {
-	return file_log_v1_topics_proto_rawDescGZIP(), []int{10}
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ListTopicsResponse) GetTopics() []*Topic {
@@ -1276,7 +1349,7 @@ type CreateTopicRequest struct {
 
 func (x *CreateTopicRequest) Reset() {
 	*x = CreateTopicRequest{}
-	mi := &file_log_v1_topics_proto_msgTypes[11]
+	mi := &file_log_v1_topics_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1288,7 +1361,7 @@ func (x *CreateTopicRequest) String() string {
 func (*CreateTopicRequest) ProtoMessage() {}
 
 func (x *CreateTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_topics_proto_msgTypes[11]
+	mi := &file_log_v1_topics_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1301,7 +1374,7 @@ func (x *CreateTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTopicRequest.ProtoReflect.Descriptor instead.
 func (*CreateTopicRequest) Descriptor() ([]byte, []int) {
-	return file_log_v1_topics_proto_rawDescGZIP(), []int{11}
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *CreateTopicRequest) GetTopic() string {
@@ -1399,7 +1472,7 @@ type SetTopicRequest struct {
 
 func (x *SetTopicRequest) Reset() {
 	*x = SetTopicRequest{}
-	mi := &file_log_v1_topics_proto_msgTypes[12]
+	mi := &file_log_v1_topics_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1411,7 +1484,7 @@ func (x *SetTopicRequest) String() string {
 func (*SetTopicRequest) ProtoMessage() {}
 
 func (x *SetTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_topics_proto_msgTypes[12]
+	mi := &file_log_v1_topics_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1424,7 +1497,7 @@ func (x *SetTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTopicRequest.ProtoReflect.Descriptor instead.
 func (*SetTopicRequest) Descriptor() ([]byte, []int) {
-	return file_log_v1_topics_proto_rawDescGZIP(), []int{12}
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *SetTopicRequest) GetTopic() string {
@@ -1522,7 +1595,7 @@ type TopicChange struct {
 
 func (x *TopicChange) Reset() {
 	*x = TopicChange{}
-	mi := &file_log_v1_topics_proto_msgTypes[13]
+	mi := &file_log_v1_topics_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1534,7 +1607,7 @@ func (x *TopicChange) String() string {
 func (*TopicChange) ProtoMessage() {}
 
 func (x *TopicChange) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_topics_proto_msgTypes[13]
+	mi := &file_log_v1_topics_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1547,7 +1620,7 @@ func (x *TopicChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicChange.ProtoReflect.Descriptor instead.
 func (*TopicChange) Descriptor() ([]byte, []int) {
-	return file_log_v1_topics_proto_rawDescGZIP(), []int{13}
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *TopicChange) GetRetainSeconds() uint64 {
@@ -1627,7 +1700,7 @@ type TrimTopicRequest struct {
 
 func (x *TrimTopicRequest) Reset() {
 	*x = TrimTopicRequest{}
-	mi := &file_log_v1_topics_proto_msgTypes[14]
+	mi := &file_log_v1_topics_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1639,7 +1712,7 @@ func (x *TrimTopicRequest) String() string {
 func (*TrimTopicRequest) ProtoMessage() {}
 
 func (x *TrimTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_topics_proto_msgTypes[14]
+	mi := &file_log_v1_topics_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1652,7 +1725,7 @@ func (x *TrimTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrimTopicRequest.ProtoReflect.Descriptor instead.
 func (*TrimTopicRequest) Descriptor() ([]byte, []int) {
-	return file_log_v1_topics_proto_rawDescGZIP(), []int{14}
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *TrimTopicRequest) GetTopic() string {
@@ -1688,7 +1761,7 @@ type DeleteTopicRequest struct {
 
 func (x *DeleteTopicRequest) Reset() {
 	*x = DeleteTopicRequest{}
-	mi := &file_log_v1_topics_proto_msgTypes[15]
+	mi := &file_log_v1_topics_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1700,7 +1773,7 @@ func (x *DeleteTopicRequest) String() string {
 func (*DeleteTopicRequest) ProtoMessage() {}
 
 func (x *DeleteTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_topics_proto_msgTypes[15]
+	mi := &file_log_v1_topics_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1713,7 +1786,7 @@ func (x *DeleteTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTopicRequest.ProtoReflect.Descriptor instead.
 func (*DeleteTopicRequest) Descriptor() ([]byte, []int) {
-	return file_log_v1_topics_proto_rawDescGZIP(), []int{15}
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *DeleteTopicRequest) GetTopic() string {
@@ -1740,7 +1813,7 @@ type DeleteTopicResponse struct {
 
 func (x *DeleteTopicResponse) Reset() {
 	*x = DeleteTopicResponse{}
-	mi := &file_log_v1_topics_proto_msgTypes[16]
+	mi := &file_log_v1_topics_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1752,7 +1825,7 @@ func (x *DeleteTopicResponse) String() string {
 func (*DeleteTopicResponse) ProtoMessage() {}
 
 func (x *DeleteTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_topics_proto_msgTypes[16]
+	mi := &file_log_v1_topics_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1765,7 +1838,7 @@ func (x *DeleteTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTopicResponse.ProtoReflect.Descriptor instead.
 func (*DeleteTopicResponse) Descriptor() ([]byte, []int) {
-	return file_log_v1_topics_proto_rawDescGZIP(), []int{16}
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *DeleteTopicResponse) GetHoldsMost() *Topic {
@@ -1775,27 +1848,32 @@ func (x *DeleteTopicResponse) GetHoldsMost() *Topic {
 	return nil
 }
 
-// EraseRequest may be empty. The call then only removes from the files what is already deleted.
+// EraseRequest has at most one of ranges, key and all. Without any, the call only removes from the files what is already deleted.
 type EraseRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	// With key and all, a bare name covers all partitions.
+	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	// At most 10,000. An offset that has no record yet gets OUT_OF_RANGE.
 	Ranges []*OffsetRange `protobuf:"bytes,2,rep,name=ranges,proto3" json:"ranges,omitempty"`
 	// If not 0, the topic must have this id. That makes the call idempotent.
 	TopicId uint64 `protobuf:"varint,3,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
-	// In place of ranges: append a tombstone for this key, as Keys.Delete does. This needs no
-	// permission to produce. It starts no erasure.
+	// Only the programs of v0.5.0 set it, to append the tombstone of a key. Use key.
 	DeleteKey []byte `protobuf:"bytes,4,opt,name=delete_key,json=deleteKey,proto3" json:"delete_key,omitempty"`
-	// Only in a call that names no topic: it ends an erasure in this one, which may have found no record. The cluster notes
-	// the time, since an older backup may still have such records.
+	// Only the programs of v0.5.0 set it, to end their own search. Use key or all.
 	SearchedTopic string `protobuf:"bytes,5,opt,name=searched_topic,json=searchedTopic,proto3" json:"searched_topic,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// Erase all records with this key, and delete it in a topic with keys. This also needs the permission `consume.read`.
+	Key []byte `protobuf:"bytes,6,opt,name=key,proto3,oneof" json:"key,omitempty"`
+	// Erase all records, and trim the topic and its dead letters. This needs the permission on those too.
+	All bool `protobuf:"varint,7,opt,name=all,proto3" json:"all,omitempty"`
+	// If a copy or the key has to stay, the call erases the rest and fails. With this, it responds with incomplete instead.
+	AllowIncomplete bool `protobuf:"varint,8,opt,name=allow_incomplete,json=allowIncomplete,proto3" json:"allow_incomplete,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *EraseRequest) Reset() {
 	*x = EraseRequest{}
-	mi := &file_log_v1_topics_proto_msgTypes[17]
+	mi := &file_log_v1_topics_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1807,7 +1885,7 @@ func (x *EraseRequest) String() string {
 func (*EraseRequest) ProtoMessage() {}
 
 func (x *EraseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_topics_proto_msgTypes[17]
+	mi := &file_log_v1_topics_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1820,7 +1898,7 @@ func (x *EraseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EraseRequest.ProtoReflect.Descriptor instead.
 func (*EraseRequest) Descriptor() ([]byte, []int) {
-	return file_log_v1_topics_proto_rawDescGZIP(), []int{17}
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *EraseRequest) GetTopic() string {
@@ -1858,6 +1936,27 @@ func (x *EraseRequest) GetSearchedTopic() string {
 	return ""
 }
 
+func (x *EraseRequest) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *EraseRequest) GetAll() bool {
+	if x != nil {
+		return x.All
+	}
+	return false
+}
+
+func (x *EraseRequest) GetAllowIncomplete() bool {
+	if x != nil {
+		return x.AllowIncomplete
+	}
+	return false
+}
+
 // OffsetRange is one or more consecutive offsets.
 type OffsetRange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1870,7 +1969,7 @@ type OffsetRange struct {
 
 func (x *OffsetRange) Reset() {
 	*x = OffsetRange{}
-	mi := &file_log_v1_topics_proto_msgTypes[18]
+	mi := &file_log_v1_topics_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1882,7 +1981,7 @@ func (x *OffsetRange) String() string {
 func (*OffsetRange) ProtoMessage() {}
 
 func (x *OffsetRange) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_topics_proto_msgTypes[18]
+	mi := &file_log_v1_topics_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1895,7 +1994,7 @@ func (x *OffsetRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OffsetRange.ProtoReflect.Descriptor instead.
 func (*OffsetRange) Descriptor() ([]byte, []int) {
-	return file_log_v1_topics_proto_rawDescGZIP(), []int{18}
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *OffsetRange) GetFirst() uint64 {
@@ -1920,16 +2019,19 @@ type EraseResponse struct {
 	ClusterId string `protobuf:"bytes,2,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	// With delete_key, this is the only field.
 	TombstoneOffset uint64 `protobuf:"varint,3,opt,name=tombstone_offset,json=tombstoneOffset,proto3" json:"tombstone_offset,omitempty"`
-	// <topic>.dead, or one of its own dead-letter topics, has records. They may be copies, and this
-	// call has not erased them.
+	// Only v0.5.0 sets it, which leaves dead letters alone.
 	HasDeadLetters bool `protobuf:"varint,4,opt,name=has_dead_letters,json=hasDeadLetters,proto3" json:"has_dead_letters,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Each partition with erased records or the key's tombstones, and those of dead letters. The request's topic is always among them.
+	Topics []*ErasedRecords `protobuf:"bytes,5,rep,name=topics,proto3" json:"topics,omitempty"`
+	// With allow_incomplete: what has to stay, and the remedy.
+	Incomplete    string `protobuf:"bytes,6,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *EraseResponse) Reset() {
 	*x = EraseResponse{}
-	mi := &file_log_v1_topics_proto_msgTypes[19]
+	mi := &file_log_v1_topics_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1941,7 +2043,7 @@ func (x *EraseResponse) String() string {
 func (*EraseResponse) ProtoMessage() {}
 
 func (x *EraseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_topics_proto_msgTypes[19]
+	mi := &file_log_v1_topics_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1954,7 +2056,7 @@ func (x *EraseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EraseResponse.ProtoReflect.Descriptor instead.
 func (*EraseResponse) Descriptor() ([]byte, []int) {
-	return file_log_v1_topics_proto_rawDescGZIP(), []int{19}
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *EraseResponse) GetErasureId() uint64 {
@@ -1985,19 +2087,122 @@ func (x *EraseResponse) GetHasDeadLetters() bool {
 	return false
 }
 
+func (x *EraseResponse) GetTopics() []*ErasedRecords {
+	if x != nil {
+		return x.Topics
+	}
+	return nil
+}
+
+func (x *EraseResponse) GetIncomplete() string {
+	if x != nil {
+		return x.Incomplete
+	}
+	return ""
+}
+
+// ErasedRecords is what an erasure has found in one partition.
+type ErasedRecords struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Topic  string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Ranges []*OffsetRange         `protobuf:"bytes,2,rep,name=ranges,proto3" json:"ranges,omitempty"`
+	// The tombstones of the request's key.
+	Tombstones []*OffsetRange `protobuf:"bytes,3,rep,name=tombstones,proto3" json:"tombstones,omitempty"`
+	// They hold the key for the compaction lag, and then for the tombstone age.
+	CompactionLagSeconds uint64 `protobuf:"varint,4,opt,name=compaction_lag_seconds,json=compactionLagSeconds,proto3" json:"compaction_lag_seconds,omitempty"`
+	TombstoneSeconds     uint64 `protobuf:"varint,5,opt,name=tombstone_seconds,json=tombstoneSeconds,proto3" json:"tombstone_seconds,omitempty"`
+	// The records were selected by offset, and their placeholders keep their keys.
+	KeepsKeys     bool `protobuf:"varint,6,opt,name=keeps_keys,json=keepsKeys,proto3" json:"keeps_keys,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ErasedRecords) Reset() {
+	*x = ErasedRecords{}
+	mi := &file_log_v1_topics_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ErasedRecords) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ErasedRecords) ProtoMessage() {}
+
+func (x *ErasedRecords) ProtoReflect() protoreflect.Message {
+	mi := &file_log_v1_topics_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ErasedRecords.ProtoReflect.Descriptor instead.
+func (*ErasedRecords) Descriptor() ([]byte, []int) {
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *ErasedRecords) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *ErasedRecords) GetRanges() []*OffsetRange {
+	if x != nil {
+		return x.Ranges
+	}
+	return nil
+}
+
+func (x *ErasedRecords) GetTombstones() []*OffsetRange {
+	if x != nil {
+		return x.Tombstones
+	}
+	return nil
+}
+
+func (x *ErasedRecords) GetCompactionLagSeconds() uint64 {
+	if x != nil {
+		return x.CompactionLagSeconds
+	}
+	return 0
+}
+
+func (x *ErasedRecords) GetTombstoneSeconds() uint64 {
+	if x != nil {
+		return x.TombstoneSeconds
+	}
+	return 0
+}
+
+func (x *ErasedRecords) GetKeepsKeys() bool {
+	if x != nil {
+		return x.KeepsKeys
+	}
+	return false
+}
+
 type GetErasureRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	ErasureId uint64                 `protobuf:"varint,1,opt,name=erasure_id,json=erasureId,proto3" json:"erasure_id,omitempty"`
-	// In place of erasure_id: ask where an erasure in this topic has to search for copies. The topic
-	// may be deleted. This needs the permission of Erase on it.
-	Topic         string `protobuf:"bytes,2,opt,name=topic,proto3" json:"topic,omitempty"`
+	// Only the programs of v0.5.0 set it, to learn where they have to search. Use preview.
+	Topic string `protobuf:"bytes,2,opt,name=topic,proto3" json:"topic,omitempty"`
+	// In place of erasure_id: search as Erase would, with its permissions, and change nothing.
+	Preview       *EraseRequest `protobuf:"bytes,3,opt,name=preview,proto3" json:"preview,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetErasureRequest) Reset() {
 	*x = GetErasureRequest{}
-	mi := &file_log_v1_topics_proto_msgTypes[20]
+	mi := &file_log_v1_topics_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2009,7 +2214,7 @@ func (x *GetErasureRequest) String() string {
 func (*GetErasureRequest) ProtoMessage() {}
 
 func (x *GetErasureRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_topics_proto_msgTypes[20]
+	mi := &file_log_v1_topics_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2022,7 +2227,7 @@ func (x *GetErasureRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetErasureRequest.ProtoReflect.Descriptor instead.
 func (*GetErasureRequest) Descriptor() ([]byte, []int) {
-	return file_log_v1_topics_proto_rawDescGZIP(), []int{20}
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *GetErasureRequest) GetErasureId() uint64 {
@@ -2039,6 +2244,13 @@ func (x *GetErasureRequest) GetTopic() string {
 	return ""
 }
 
+func (x *GetErasureRequest) GetPreview() *EraseRequest {
+	if x != nil {
+		return x.Preview
+	}
+	return nil
+}
+
 type GetErasureResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// No member has the records in its files.
@@ -2046,14 +2258,16 @@ type GetErasureResponse struct {
 	// The members that have not confirmed that, by id.
 	Pending []*PendingMember `protobuf:"bytes,2,rep,name=pending,proto3" json:"pending,omitempty"`
 	// With topic, this is the only field.
-	DeadLetters   *DeadLetters `protobuf:"bytes,3,opt,name=dead_letters,json=deadLetters,proto3" json:"dead_letters,omitempty"`
+	DeadLetters *DeadLetters `protobuf:"bytes,3,opt,name=dead_letters,json=deadLetters,proto3" json:"dead_letters,omitempty"`
+	// With preview, this is the only field. It has no erasure_id.
+	Preview       *EraseResponse `protobuf:"bytes,4,opt,name=preview,proto3" json:"preview,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetErasureResponse) Reset() {
 	*x = GetErasureResponse{}
-	mi := &file_log_v1_topics_proto_msgTypes[21]
+	mi := &file_log_v1_topics_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2065,7 +2279,7 @@ func (x *GetErasureResponse) String() string {
 func (*GetErasureResponse) ProtoMessage() {}
 
 func (x *GetErasureResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_topics_proto_msgTypes[21]
+	mi := &file_log_v1_topics_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2078,7 +2292,7 @@ func (x *GetErasureResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetErasureResponse.ProtoReflect.Descriptor instead.
 func (*GetErasureResponse) Descriptor() ([]byte, []int) {
-	return file_log_v1_topics_proto_rawDescGZIP(), []int{21}
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *GetErasureResponse) GetDone() bool {
@@ -2102,6 +2316,13 @@ func (x *GetErasureResponse) GetDeadLetters() *DeadLetters {
 	return nil
 }
 
+func (x *GetErasureResponse) GetPreview() *EraseResponse {
+	if x != nil {
+		return x.Preview
+	}
+	return nil
+}
+
 // DeadLetters describes <topic>.dead, <topic>.dead.dead and so on, even if the caller has no
 // permission on them.
 type DeadLetters struct {
@@ -2120,7 +2341,7 @@ type DeadLetters struct {
 
 func (x *DeadLetters) Reset() {
 	*x = DeadLetters{}
-	mi := &file_log_v1_topics_proto_msgTypes[22]
+	mi := &file_log_v1_topics_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2132,7 +2353,7 @@ func (x *DeadLetters) String() string {
 func (*DeadLetters) ProtoMessage() {}
 
 func (x *DeadLetters) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_topics_proto_msgTypes[22]
+	mi := &file_log_v1_topics_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2145,7 +2366,7 @@ func (x *DeadLetters) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetters.ProtoReflect.Descriptor instead.
 func (*DeadLetters) Descriptor() ([]byte, []int) {
-	return file_log_v1_topics_proto_rawDescGZIP(), []int{22}
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *DeadLetters) GetTopics() []string {
@@ -2182,14 +2403,16 @@ type PendingMember struct {
 	// For people; the text may change.
 	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
 	// The member keeps the files for a running backup, which may delay it by two hours.
-	AwaitsBackup  bool `protobuf:"varint,3,opt,name=awaits_backup,json=awaitsBackup,proto3" json:"awaits_backup,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	AwaitsBackup bool `protobuf:"varint,3,opt,name=awaits_backup,json=awaitsBackup,proto3" json:"awaits_backup,omitempty"`
+	// Only the original files that `logd recover` has kept may have the records. An operator must remove them.
+	AwaitsOperator bool `protobuf:"varint,4,opt,name=awaits_operator,json=awaitsOperator,proto3" json:"awaits_operator,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *PendingMember) Reset() {
 	*x = PendingMember{}
-	mi := &file_log_v1_topics_proto_msgTypes[23]
+	mi := &file_log_v1_topics_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2201,7 +2424,7 @@ func (x *PendingMember) String() string {
 func (*PendingMember) ProtoMessage() {}
 
 func (x *PendingMember) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_topics_proto_msgTypes[23]
+	mi := &file_log_v1_topics_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2214,7 +2437,7 @@ func (x *PendingMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PendingMember.ProtoReflect.Descriptor instead.
 func (*PendingMember) Descriptor() ([]byte, []int) {
-	return file_log_v1_topics_proto_rawDescGZIP(), []int{23}
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *PendingMember) GetNodeId() string {
@@ -2234,6 +2457,13 @@ func (x *PendingMember) GetReason() string {
 func (x *PendingMember) GetAwaitsBackup() bool {
 	if x != nil {
 		return x.AwaitsBackup
+	}
+	return false
+}
+
+func (x *PendingMember) GetAwaitsOperator() bool {
+	if x != nil {
+		return x.AwaitsOperator
 	}
 	return false
 }
@@ -2300,7 +2530,7 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	" \x03(\v2\x13.log.v1.OffsetRangeR\x04gapsB\n" +
 	"\n" +
 	"\b_at_timeB\t\n" +
-	"\a_stable\"\xbd\a\n" +
+	"\a_stable\"\xee\a\n" +
 	"\x05Topic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x16\n" +
@@ -2335,9 +2565,15 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"\vcompression\x18\x18 \x01(\x0e2\x13.log.v1.CompressionR\vcompression\x12\x1c\n" +
 	"\tundecided\x18\x19 \x01(\x04R\tundecided\x12\x1c\n" +
 	"\tprotected\x18\x1a \x01(\bR\tprotected\x12\x1c\n" +
-	"\trestoring\x18\x1b \x01(\bR\trestoring\x12\x1f\n" +
+	"\trestoring\x18\x1b \x01(\bR\trestoring\x12/\n" +
+	"\n" +
+	"age_raises\x18! \x03(\v2\x10.log.v1.AgeRaiseR\tageRaises\x12\x1f\n" +
 	"\vgap_offsets\x18# \x01(\x04R\n" +
-	"gapOffsets\"\xb4\x01\n" +
+	"gapOffsets\"Y\n" +
+	"\bAgeRaise\x12\x12\n" +
+	"\x04time\x18\x01 \x01(\x03R\x04time\x12%\n" +
+	"\x0eretain_seconds\x18\x02 \x01(\x04R\rretainSeconds\x12\x12\n" +
+	"\x04next\x18\x03 \x01(\x04R\x04next\"\xb4\x01\n" +
 	"\fTopicPreview\x12%\n" +
 	"\x0eretain_seconds\x18\x01 \x01(\x04R\rretainSeconds\x12\x18\n" +
 	"\arecords\x18\x02 \x01(\x04R\arecords\x12%\n" +
@@ -2424,42 +2660,63 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\"C\n" +
 	"\x13DeleteTopicResponse\x12,\n" +
 	"\n" +
-	"holds_most\x18\x01 \x01(\v2\r.log.v1.TopicR\tholdsMost\"\xb2\x01\n" +
+	"holds_most\x18\x01 \x01(\v2\r.log.v1.TopicR\tholdsMost\"\x8e\x02\n" +
 	"\fEraseRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12+\n" +
 	"\x06ranges\x18\x02 \x03(\v2\x13.log.v1.OffsetRangeR\x06ranges\x12\x19\n" +
 	"\btopic_id\x18\x03 \x01(\x04R\atopicId\x12\x1d\n" +
 	"\n" +
 	"delete_key\x18\x04 \x01(\fR\tdeleteKey\x12%\n" +
-	"\x0esearched_topic\x18\x05 \x01(\tR\rsearchedTopic\"7\n" +
+	"\x0esearched_topic\x18\x05 \x01(\tR\rsearchedTopic\x12\x15\n" +
+	"\x03key\x18\x06 \x01(\fH\x00R\x03key\x88\x01\x01\x12\x10\n" +
+	"\x03all\x18\a \x01(\bR\x03all\x12)\n" +
+	"\x10allow_incomplete\x18\b \x01(\bR\x0fallowIncompleteB\x06\n" +
+	"\x04_key\"7\n" +
 	"\vOffsetRange\x12\x14\n" +
 	"\x05first\x18\x01 \x01(\x04R\x05first\x12\x12\n" +
-	"\x04next\x18\x02 \x01(\x04R\x04next\"\xa2\x01\n" +
+	"\x04next\x18\x02 \x01(\x04R\x04next\"\xf1\x01\n" +
 	"\rEraseResponse\x12\x1d\n" +
 	"\n" +
 	"erasure_id\x18\x01 \x01(\x04R\terasureId\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x02 \x01(\tR\tclusterId\x12)\n" +
 	"\x10tombstone_offset\x18\x03 \x01(\x04R\x0ftombstoneOffset\x12(\n" +
-	"\x10has_dead_letters\x18\x04 \x01(\bR\x0ehasDeadLetters\"H\n" +
+	"\x10has_dead_letters\x18\x04 \x01(\bR\x0ehasDeadLetters\x12-\n" +
+	"\x06topics\x18\x05 \x03(\v2\x15.log.v1.ErasedRecordsR\x06topics\x12\x1e\n" +
+	"\n" +
+	"incomplete\x18\x06 \x01(\tR\n" +
+	"incomplete\"\x89\x02\n" +
+	"\rErasedRecords\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12+\n" +
+	"\x06ranges\x18\x02 \x03(\v2\x13.log.v1.OffsetRangeR\x06ranges\x123\n" +
+	"\n" +
+	"tombstones\x18\x03 \x03(\v2\x13.log.v1.OffsetRangeR\n" +
+	"tombstones\x124\n" +
+	"\x16compaction_lag_seconds\x18\x04 \x01(\x04R\x14compactionLagSeconds\x12+\n" +
+	"\x11tombstone_seconds\x18\x05 \x01(\x04R\x10tombstoneSeconds\x12\x1d\n" +
+	"\n" +
+	"keeps_keys\x18\x06 \x01(\bR\tkeepsKeys\"x\n" +
 	"\x11GetErasureRequest\x12\x1d\n" +
 	"\n" +
 	"erasure_id\x18\x01 \x01(\x04R\terasureId\x12\x14\n" +
-	"\x05topic\x18\x02 \x01(\tR\x05topic\"\x91\x01\n" +
+	"\x05topic\x18\x02 \x01(\tR\x05topic\x12.\n" +
+	"\apreview\x18\x03 \x01(\v2\x14.log.v1.EraseRequestR\apreview\"\xc2\x01\n" +
 	"\x12GetErasureResponse\x12\x12\n" +
 	"\x04done\x18\x01 \x01(\bR\x04done\x12/\n" +
 	"\apending\x18\x02 \x03(\v2\x15.log.v1.PendingMemberR\apending\x126\n" +
-	"\fdead_letters\x18\x03 \x01(\v2\x13.log.v1.DeadLettersR\vdeadLetters\"\x95\x01\n" +
+	"\fdead_letters\x18\x03 \x01(\v2\x13.log.v1.DeadLettersR\vdeadLetters\x12/\n" +
+	"\apreview\x18\x04 \x01(\v2\x15.log.v1.EraseResponseR\apreview\"\x95\x01\n" +
 	"\vDeadLetters\x12\x16\n" +
 	"\x06topics\x18\x01 \x03(\tR\x06topics\x12\x1f\n" +
 	"\vhad_records\x18\x02 \x01(\bR\n" +
 	"hadRecords\x12(\n" +
 	"\x10first_own_letter\x18\x03 \x01(\x04R\x0efirstOwnLetter\x12#\n" +
-	"\rcomplete_from\x18\x04 \x01(\x04R\fcompleteFrom\"e\n" +
+	"\rcomplete_from\x18\x04 \x01(\x04R\fcompleteFrom\"\x8e\x01\n" +
 	"\rPendingMember\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12#\n" +
-	"\rawaits_backup\x18\x03 \x01(\bR\fawaitsBackup*N\n" +
+	"\rawaits_backup\x18\x03 \x01(\bR\fawaitsBackup\x12'\n" +
+	"\x0fawaits_operator\x18\x04 \x01(\bR\x0eawaitsOperator*N\n" +
 	"\aKeyMode\x12\x18\n" +
 	"\x14KEY_MODE_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10KEY_MODE_HISTORY\x10\x01\x12\x13\n" +
@@ -2510,7 +2767,7 @@ func file_log_v1_topics_proto_rawDescGZIP() []byte {
 }
 
 var file_log_v1_topics_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_log_v1_topics_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_log_v1_topics_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
 var file_log_v1_topics_proto_goTypes = []any{
 	(KeyMode)(0),                 // 0: log.v1.KeyMode
 	(Compression)(0),             // 1: log.v1.Compression
@@ -2522,120 +2779,128 @@ var file_log_v1_topics_proto_goTypes = []any{
 	(*TopicOffsetsRequest)(nil),  // 7: log.v1.TopicOffsetsRequest
 	(*TopicOffsetsResponse)(nil), // 8: log.v1.TopicOffsetsResponse
 	(*Topic)(nil),                // 9: log.v1.Topic
-	(*TopicPreview)(nil),         // 10: log.v1.TopicPreview
-	(*ListTopicsRequest)(nil),    // 11: log.v1.ListTopicsRequest
-	(*ListTopicsResponse)(nil),   // 12: log.v1.ListTopicsResponse
-	(*CreateTopicRequest)(nil),   // 13: log.v1.CreateTopicRequest
-	(*SetTopicRequest)(nil),      // 14: log.v1.SetTopicRequest
-	(*TopicChange)(nil),          // 15: log.v1.TopicChange
-	(*TrimTopicRequest)(nil),     // 16: log.v1.TrimTopicRequest
-	(*DeleteTopicRequest)(nil),   // 17: log.v1.DeleteTopicRequest
-	(*DeleteTopicResponse)(nil),  // 18: log.v1.DeleteTopicResponse
-	(*EraseRequest)(nil),         // 19: log.v1.EraseRequest
-	(*OffsetRange)(nil),          // 20: log.v1.OffsetRange
-	(*EraseResponse)(nil),        // 21: log.v1.EraseResponse
-	(*GetErasureRequest)(nil),    // 22: log.v1.GetErasureRequest
-	(*GetErasureResponse)(nil),   // 23: log.v1.GetErasureResponse
-	(*DeadLetters)(nil),          // 24: log.v1.DeadLetters
-	(*PendingMember)(nil),        // 25: log.v1.PendingMember
-	(*Record)(nil),               // 26: log.v1.Record
-	(*Placement)(nil),            // 27: log.v1.Placement
-	(*TopicRange)(nil),           // 28: log.v1.TopicRange
-	(*CommitRequest)(nil),        // 29: log.v1.CommitRequest
-	(*RewindCursorRequest)(nil),  // 30: log.v1.RewindCursorRequest
-	(*ListConsumersRequest)(nil), // 31: log.v1.ListConsumersRequest
-	(*DeleteCursorRequest)(nil),  // 32: log.v1.DeleteCursorRequest
-	(*ReceiveRequest)(nil),       // 33: log.v1.ReceiveRequest
-	(*AckRequest)(nil),           // 34: log.v1.AckRequest
-	(*SetQueueRequest)(nil),      // 35: log.v1.SetQueueRequest
-	(*DeleteQueueRequest)(nil),   // 36: log.v1.DeleteQueueRequest
-	(*ProduceResponse)(nil),      // 37: log.v1.ProduceResponse
-	(*ConsumeResponse)(nil),      // 38: log.v1.ConsumeResponse
-	(*CommitResponse)(nil),       // 39: log.v1.CommitResponse
-	(*Cursor)(nil),               // 40: log.v1.Cursor
-	(*ListCursorsResponse)(nil),  // 41: log.v1.ListCursorsResponse
-	(*DeleteCursorResponse)(nil), // 42: log.v1.DeleteCursorResponse
-	(*ReceiveResponse)(nil),      // 43: log.v1.ReceiveResponse
-	(*AckResponse)(nil),          // 44: log.v1.AckResponse
-	(*Queue)(nil),                // 45: log.v1.Queue
-	(*ListQueuesResponse)(nil),   // 46: log.v1.ListQueuesResponse
-	(*DeleteQueueResponse)(nil),  // 47: log.v1.DeleteQueueResponse
+	(*AgeRaise)(nil),             // 10: log.v1.AgeRaise
+	(*TopicPreview)(nil),         // 11: log.v1.TopicPreview
+	(*ListTopicsRequest)(nil),    // 12: log.v1.ListTopicsRequest
+	(*ListTopicsResponse)(nil),   // 13: log.v1.ListTopicsResponse
+	(*CreateTopicRequest)(nil),   // 14: log.v1.CreateTopicRequest
+	(*SetTopicRequest)(nil),      // 15: log.v1.SetTopicRequest
+	(*TopicChange)(nil),          // 16: log.v1.TopicChange
+	(*TrimTopicRequest)(nil),     // 17: log.v1.TrimTopicRequest
+	(*DeleteTopicRequest)(nil),   // 18: log.v1.DeleteTopicRequest
+	(*DeleteTopicResponse)(nil),  // 19: log.v1.DeleteTopicResponse
+	(*EraseRequest)(nil),         // 20: log.v1.EraseRequest
+	(*OffsetRange)(nil),          // 21: log.v1.OffsetRange
+	(*EraseResponse)(nil),        // 22: log.v1.EraseResponse
+	(*ErasedRecords)(nil),        // 23: log.v1.ErasedRecords
+	(*GetErasureRequest)(nil),    // 24: log.v1.GetErasureRequest
+	(*GetErasureResponse)(nil),   // 25: log.v1.GetErasureResponse
+	(*DeadLetters)(nil),          // 26: log.v1.DeadLetters
+	(*PendingMember)(nil),        // 27: log.v1.PendingMember
+	(*Record)(nil),               // 28: log.v1.Record
+	(*Placement)(nil),            // 29: log.v1.Placement
+	(*TopicRange)(nil),           // 30: log.v1.TopicRange
+	(*CommitRequest)(nil),        // 31: log.v1.CommitRequest
+	(*RewindCursorRequest)(nil),  // 32: log.v1.RewindCursorRequest
+	(*ListConsumersRequest)(nil), // 33: log.v1.ListConsumersRequest
+	(*DeleteCursorRequest)(nil),  // 34: log.v1.DeleteCursorRequest
+	(*ReceiveRequest)(nil),       // 35: log.v1.ReceiveRequest
+	(*AckRequest)(nil),           // 36: log.v1.AckRequest
+	(*SetQueueRequest)(nil),      // 37: log.v1.SetQueueRequest
+	(*DeleteQueueRequest)(nil),   // 38: log.v1.DeleteQueueRequest
+	(*ProduceResponse)(nil),      // 39: log.v1.ProduceResponse
+	(*ConsumeResponse)(nil),      // 40: log.v1.ConsumeResponse
+	(*CommitResponse)(nil),       // 41: log.v1.CommitResponse
+	(*Cursor)(nil),               // 42: log.v1.Cursor
+	(*ListCursorsResponse)(nil),  // 43: log.v1.ListCursorsResponse
+	(*DeleteCursorResponse)(nil), // 44: log.v1.DeleteCursorResponse
+	(*ReceiveResponse)(nil),      // 45: log.v1.ReceiveResponse
+	(*AckResponse)(nil),          // 46: log.v1.AckResponse
+	(*Queue)(nil),                // 47: log.v1.Queue
+	(*ListQueuesResponse)(nil),   // 48: log.v1.ListQueuesResponse
+	(*DeleteQueueResponse)(nil),  // 49: log.v1.DeleteQueueResponse
 }
 var file_log_v1_topics_proto_depIdxs = []int32{
-	26, // 0: log.v1.TopicProduceRequest.record:type_name -> log.v1.Record
+	28, // 0: log.v1.TopicProduceRequest.record:type_name -> log.v1.Record
 	4,  // 1: log.v1.ProduceBatchRequest.parts:type_name -> log.v1.TopicRecords
-	26, // 2: log.v1.TopicRecords.records:type_name -> log.v1.Record
-	27, // 3: log.v1.ProduceBatchResponse.placements:type_name -> log.v1.Placement
-	28, // 4: log.v1.TopicConsumeRequest.all_partitions:type_name -> log.v1.TopicRange
-	20, // 5: log.v1.TopicOffsetsResponse.gaps:type_name -> log.v1.OffsetRange
+	28, // 2: log.v1.TopicRecords.records:type_name -> log.v1.Record
+	29, // 3: log.v1.ProduceBatchResponse.placements:type_name -> log.v1.Placement
+	30, // 4: log.v1.TopicConsumeRequest.all_partitions:type_name -> log.v1.TopicRange
+	21, // 5: log.v1.TopicOffsetsResponse.gaps:type_name -> log.v1.OffsetRange
 	0,  // 6: log.v1.Topic.keys:type_name -> log.v1.KeyMode
-	10, // 7: log.v1.Topic.preview:type_name -> log.v1.TopicPreview
+	11, // 7: log.v1.Topic.preview:type_name -> log.v1.TopicPreview
 	1,  // 8: log.v1.Topic.compression:type_name -> log.v1.Compression
-	9,  // 9: log.v1.ListTopicsResponse.topics:type_name -> log.v1.Topic
-	0,  // 10: log.v1.CreateTopicRequest.keys:type_name -> log.v1.KeyMode
-	1,  // 11: log.v1.CreateTopicRequest.compression:type_name -> log.v1.Compression
-	0,  // 12: log.v1.SetTopicRequest.keys:type_name -> log.v1.KeyMode
-	15, // 13: log.v1.SetTopicRequest.preview:type_name -> log.v1.TopicChange
-	1,  // 14: log.v1.SetTopicRequest.compression:type_name -> log.v1.Compression
-	0,  // 15: log.v1.TopicChange.keys:type_name -> log.v1.KeyMode
-	1,  // 16: log.v1.TopicChange.compression:type_name -> log.v1.Compression
-	9,  // 17: log.v1.DeleteTopicResponse.holds_most:type_name -> log.v1.Topic
-	20, // 18: log.v1.EraseRequest.ranges:type_name -> log.v1.OffsetRange
-	25, // 19: log.v1.GetErasureResponse.pending:type_name -> log.v1.PendingMember
-	24, // 20: log.v1.GetErasureResponse.dead_letters:type_name -> log.v1.DeadLetters
-	2,  // 21: log.v1.Topics.Produce:input_type -> log.v1.TopicProduceRequest
-	3,  // 22: log.v1.Topics.ProduceBatch:input_type -> log.v1.ProduceBatchRequest
-	2,  // 23: log.v1.Topics.ProduceStream:input_type -> log.v1.TopicProduceRequest
-	4,  // 24: log.v1.Topics.ProduceBatchStream:input_type -> log.v1.TopicRecords
-	6,  // 25: log.v1.Topics.Consume:input_type -> log.v1.TopicConsumeRequest
-	6,  // 26: log.v1.Topics.ConsumeStream:input_type -> log.v1.TopicConsumeRequest
-	7,  // 27: log.v1.Topics.GetOffsets:input_type -> log.v1.TopicOffsetsRequest
-	11, // 28: log.v1.Topics.ListTopics:input_type -> log.v1.ListTopicsRequest
-	13, // 29: log.v1.Topics.CreateTopic:input_type -> log.v1.CreateTopicRequest
-	14, // 30: log.v1.Topics.SetTopic:input_type -> log.v1.SetTopicRequest
-	16, // 31: log.v1.Topics.TrimTopic:input_type -> log.v1.TrimTopicRequest
-	17, // 32: log.v1.Topics.DeleteTopic:input_type -> log.v1.DeleteTopicRequest
-	19, // 33: log.v1.Topics.Erase:input_type -> log.v1.EraseRequest
-	22, // 34: log.v1.Topics.GetErasure:input_type -> log.v1.GetErasureRequest
-	29, // 35: log.v1.Topics.Commit:input_type -> log.v1.CommitRequest
-	30, // 36: log.v1.Topics.RewindCursor:input_type -> log.v1.RewindCursorRequest
-	31, // 37: log.v1.Topics.ListCursors:input_type -> log.v1.ListConsumersRequest
-	32, // 38: log.v1.Topics.DeleteCursor:input_type -> log.v1.DeleteCursorRequest
-	33, // 39: log.v1.Topics.Receive:input_type -> log.v1.ReceiveRequest
-	34, // 40: log.v1.Topics.Ack:input_type -> log.v1.AckRequest
-	34, // 41: log.v1.Topics.AckStream:input_type -> log.v1.AckRequest
-	35, // 42: log.v1.Topics.SetQueue:input_type -> log.v1.SetQueueRequest
-	31, // 43: log.v1.Topics.ListQueues:input_type -> log.v1.ListConsumersRequest
-	36, // 44: log.v1.Topics.DeleteQueue:input_type -> log.v1.DeleteQueueRequest
-	37, // 45: log.v1.Topics.Produce:output_type -> log.v1.ProduceResponse
-	5,  // 46: log.v1.Topics.ProduceBatch:output_type -> log.v1.ProduceBatchResponse
-	37, // 47: log.v1.Topics.ProduceStream:output_type -> log.v1.ProduceResponse
-	5,  // 48: log.v1.Topics.ProduceBatchStream:output_type -> log.v1.ProduceBatchResponse
-	38, // 49: log.v1.Topics.Consume:output_type -> log.v1.ConsumeResponse
-	38, // 50: log.v1.Topics.ConsumeStream:output_type -> log.v1.ConsumeResponse
-	8,  // 51: log.v1.Topics.GetOffsets:output_type -> log.v1.TopicOffsetsResponse
-	12, // 52: log.v1.Topics.ListTopics:output_type -> log.v1.ListTopicsResponse
-	9,  // 53: log.v1.Topics.CreateTopic:output_type -> log.v1.Topic
-	9,  // 54: log.v1.Topics.SetTopic:output_type -> log.v1.Topic
-	9,  // 55: log.v1.Topics.TrimTopic:output_type -> log.v1.Topic
-	18, // 56: log.v1.Topics.DeleteTopic:output_type -> log.v1.DeleteTopicResponse
-	21, // 57: log.v1.Topics.Erase:output_type -> log.v1.EraseResponse
-	23, // 58: log.v1.Topics.GetErasure:output_type -> log.v1.GetErasureResponse
-	39, // 59: log.v1.Topics.Commit:output_type -> log.v1.CommitResponse
-	40, // 60: log.v1.Topics.RewindCursor:output_type -> log.v1.Cursor
-	41, // 61: log.v1.Topics.ListCursors:output_type -> log.v1.ListCursorsResponse
-	42, // 62: log.v1.Topics.DeleteCursor:output_type -> log.v1.DeleteCursorResponse
-	43, // 63: log.v1.Topics.Receive:output_type -> log.v1.ReceiveResponse
-	44, // 64: log.v1.Topics.Ack:output_type -> log.v1.AckResponse
-	44, // 65: log.v1.Topics.AckStream:output_type -> log.v1.AckResponse
-	45, // 66: log.v1.Topics.SetQueue:output_type -> log.v1.Queue
-	46, // 67: log.v1.Topics.ListQueues:output_type -> log.v1.ListQueuesResponse
-	47, // 68: log.v1.Topics.DeleteQueue:output_type -> log.v1.DeleteQueueResponse
-	45, // [45:69] is the sub-list for method output_type
-	21, // [21:45] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	10, // 9: log.v1.Topic.age_raises:type_name -> log.v1.AgeRaise
+	9,  // 10: log.v1.ListTopicsResponse.topics:type_name -> log.v1.Topic
+	0,  // 11: log.v1.CreateTopicRequest.keys:type_name -> log.v1.KeyMode
+	1,  // 12: log.v1.CreateTopicRequest.compression:type_name -> log.v1.Compression
+	0,  // 13: log.v1.SetTopicRequest.keys:type_name -> log.v1.KeyMode
+	16, // 14: log.v1.SetTopicRequest.preview:type_name -> log.v1.TopicChange
+	1,  // 15: log.v1.SetTopicRequest.compression:type_name -> log.v1.Compression
+	0,  // 16: log.v1.TopicChange.keys:type_name -> log.v1.KeyMode
+	1,  // 17: log.v1.TopicChange.compression:type_name -> log.v1.Compression
+	9,  // 18: log.v1.DeleteTopicResponse.holds_most:type_name -> log.v1.Topic
+	21, // 19: log.v1.EraseRequest.ranges:type_name -> log.v1.OffsetRange
+	23, // 20: log.v1.EraseResponse.topics:type_name -> log.v1.ErasedRecords
+	21, // 21: log.v1.ErasedRecords.ranges:type_name -> log.v1.OffsetRange
+	21, // 22: log.v1.ErasedRecords.tombstones:type_name -> log.v1.OffsetRange
+	20, // 23: log.v1.GetErasureRequest.preview:type_name -> log.v1.EraseRequest
+	27, // 24: log.v1.GetErasureResponse.pending:type_name -> log.v1.PendingMember
+	26, // 25: log.v1.GetErasureResponse.dead_letters:type_name -> log.v1.DeadLetters
+	22, // 26: log.v1.GetErasureResponse.preview:type_name -> log.v1.EraseResponse
+	2,  // 27: log.v1.Topics.Produce:input_type -> log.v1.TopicProduceRequest
+	3,  // 28: log.v1.Topics.ProduceBatch:input_type -> log.v1.ProduceBatchRequest
+	2,  // 29: log.v1.Topics.ProduceStream:input_type -> log.v1.TopicProduceRequest
+	4,  // 30: log.v1.Topics.ProduceBatchStream:input_type -> log.v1.TopicRecords
+	6,  // 31: log.v1.Topics.Consume:input_type -> log.v1.TopicConsumeRequest
+	6,  // 32: log.v1.Topics.ConsumeStream:input_type -> log.v1.TopicConsumeRequest
+	7,  // 33: log.v1.Topics.GetOffsets:input_type -> log.v1.TopicOffsetsRequest
+	12, // 34: log.v1.Topics.ListTopics:input_type -> log.v1.ListTopicsRequest
+	14, // 35: log.v1.Topics.CreateTopic:input_type -> log.v1.CreateTopicRequest
+	15, // 36: log.v1.Topics.SetTopic:input_type -> log.v1.SetTopicRequest
+	17, // 37: log.v1.Topics.TrimTopic:input_type -> log.v1.TrimTopicRequest
+	18, // 38: log.v1.Topics.DeleteTopic:input_type -> log.v1.DeleteTopicRequest
+	20, // 39: log.v1.Topics.Erase:input_type -> log.v1.EraseRequest
+	24, // 40: log.v1.Topics.GetErasure:input_type -> log.v1.GetErasureRequest
+	31, // 41: log.v1.Topics.Commit:input_type -> log.v1.CommitRequest
+	32, // 42: log.v1.Topics.RewindCursor:input_type -> log.v1.RewindCursorRequest
+	33, // 43: log.v1.Topics.ListCursors:input_type -> log.v1.ListConsumersRequest
+	34, // 44: log.v1.Topics.DeleteCursor:input_type -> log.v1.DeleteCursorRequest
+	35, // 45: log.v1.Topics.Receive:input_type -> log.v1.ReceiveRequest
+	36, // 46: log.v1.Topics.Ack:input_type -> log.v1.AckRequest
+	36, // 47: log.v1.Topics.AckStream:input_type -> log.v1.AckRequest
+	37, // 48: log.v1.Topics.SetQueue:input_type -> log.v1.SetQueueRequest
+	33, // 49: log.v1.Topics.ListQueues:input_type -> log.v1.ListConsumersRequest
+	38, // 50: log.v1.Topics.DeleteQueue:input_type -> log.v1.DeleteQueueRequest
+	39, // 51: log.v1.Topics.Produce:output_type -> log.v1.ProduceResponse
+	5,  // 52: log.v1.Topics.ProduceBatch:output_type -> log.v1.ProduceBatchResponse
+	39, // 53: log.v1.Topics.ProduceStream:output_type -> log.v1.ProduceResponse
+	5,  // 54: log.v1.Topics.ProduceBatchStream:output_type -> log.v1.ProduceBatchResponse
+	40, // 55: log.v1.Topics.Consume:output_type -> log.v1.ConsumeResponse
+	40, // 56: log.v1.Topics.ConsumeStream:output_type -> log.v1.ConsumeResponse
+	8,  // 57: log.v1.Topics.GetOffsets:output_type -> log.v1.TopicOffsetsResponse
+	13, // 58: log.v1.Topics.ListTopics:output_type -> log.v1.ListTopicsResponse
+	9,  // 59: log.v1.Topics.CreateTopic:output_type -> log.v1.Topic
+	9,  // 60: log.v1.Topics.SetTopic:output_type -> log.v1.Topic
+	9,  // 61: log.v1.Topics.TrimTopic:output_type -> log.v1.Topic
+	19, // 62: log.v1.Topics.DeleteTopic:output_type -> log.v1.DeleteTopicResponse
+	22, // 63: log.v1.Topics.Erase:output_type -> log.v1.EraseResponse
+	25, // 64: log.v1.Topics.GetErasure:output_type -> log.v1.GetErasureResponse
+	41, // 65: log.v1.Topics.Commit:output_type -> log.v1.CommitResponse
+	42, // 66: log.v1.Topics.RewindCursor:output_type -> log.v1.Cursor
+	43, // 67: log.v1.Topics.ListCursors:output_type -> log.v1.ListCursorsResponse
+	44, // 68: log.v1.Topics.DeleteCursor:output_type -> log.v1.DeleteCursorResponse
+	45, // 69: log.v1.Topics.Receive:output_type -> log.v1.ReceiveResponse
+	46, // 70: log.v1.Topics.Ack:output_type -> log.v1.AckResponse
+	46, // 71: log.v1.Topics.AckStream:output_type -> log.v1.AckResponse
+	47, // 72: log.v1.Topics.SetQueue:output_type -> log.v1.Queue
+	48, // 73: log.v1.Topics.ListQueues:output_type -> log.v1.ListQueuesResponse
+	49, // 74: log.v1.Topics.DeleteQueue:output_type -> log.v1.DeleteQueueResponse
+	51, // [51:75] is the sub-list for method output_type
+	27, // [27:51] is the sub-list for method input_type
+	27, // [27:27] is the sub-list for extension type_name
+	27, // [27:27] is the sub-list for extension extendee
+	0,  // [0:27] is the sub-list for field type_name
 }
 
 func init() { file_log_v1_topics_proto_init() }
@@ -2650,15 +2915,16 @@ func file_log_v1_topics_proto_init() {
 	file_log_v1_topics_proto_msgTypes[4].OneofWrappers = []any{}
 	file_log_v1_topics_proto_msgTypes[5].OneofWrappers = []any{}
 	file_log_v1_topics_proto_msgTypes[6].OneofWrappers = []any{}
-	file_log_v1_topics_proto_msgTypes[12].OneofWrappers = []any{}
 	file_log_v1_topics_proto_msgTypes[13].OneofWrappers = []any{}
+	file_log_v1_topics_proto_msgTypes[14].OneofWrappers = []any{}
+	file_log_v1_topics_proto_msgTypes[18].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_log_v1_topics_proto_rawDesc), len(file_log_v1_topics_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   24,
+			NumMessages:   26,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

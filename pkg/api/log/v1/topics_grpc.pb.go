@@ -100,10 +100,10 @@ type TopicsClient interface {
 	// permission as SetTopic.
 	DeleteTopic(ctx context.Context, in *DeleteTopicRequest, opts ...grpc.CallOption) (*DeleteTopicResponse, error)
 	// Erase permanently replaces records by placeholders: empty records with the header
-	// `logd-erased`. It does not look for copies, such as dead letters. The nodes then remove all
-	// erased, trimmed and deleted records from their files. It needs the same permission as
-	// SetTopic. In a topic with keys, placeholders
-	// keep their key, and any call that names the topic compacts it.
+	// `logd-erased`. It also erases their dead letters and their jobs' errors, and mirrors repeat it.
+	// The nodes then remove all erased, trimmed and deleted records from their files. It needs the same
+	// permission as SetTopic. The call lasts as long as its search, which may scan the topic. In a topic with
+	// keys, placeholders keep their key, and any call that names the topic compacts it.
 	Erase(ctx context.Context, in *EraseRequest, opts ...grpc.CallOption) (*EraseResponse, error)
 	// GetErasure tells which members may still have the records of an erasure in their files. It
 	// needs the permission of SetTopic on any topic.
@@ -449,10 +449,10 @@ type TopicsServer interface {
 	// permission as SetTopic.
 	DeleteTopic(context.Context, *DeleteTopicRequest) (*DeleteTopicResponse, error)
 	// Erase permanently replaces records by placeholders: empty records with the header
-	// `logd-erased`. It does not look for copies, such as dead letters. The nodes then remove all
-	// erased, trimmed and deleted records from their files. It needs the same permission as
-	// SetTopic. In a topic with keys, placeholders
-	// keep their key, and any call that names the topic compacts it.
+	// `logd-erased`. It also erases their dead letters and their jobs' errors, and mirrors repeat it.
+	// The nodes then remove all erased, trimmed and deleted records from their files. It needs the same
+	// permission as SetTopic. The call lasts as long as its search, which may scan the topic. In a topic with
+	// keys, placeholders keep their key, and any call that names the topic compacts it.
 	Erase(context.Context, *EraseRequest) (*EraseResponse, error)
 	// GetErasure tells which members may still have the records of an erasure in their files. It
 	// needs the permission of SetTopic on any topic.
