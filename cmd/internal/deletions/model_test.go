@@ -51,6 +51,8 @@ type topic struct {
 	queues    map[string]*queue
 	cursors   map[string]*cursor
 
+	deletedQueues []string // immutable, and only in partition 0
+
 	given          pairs  // by Kafka's clients; immutable, and only in partition 0
 	forcedTo       uint64 // an erasure has asked for the compaction of the records below it
 	erasedTo       uint64 // the end when an erasure may last have named the last record
@@ -70,7 +72,7 @@ type item struct {
 	key         string
 	value       []byte // unique unless it is null, except that copies have that of their job
 	nulls       nulls
-	copyOf      *item // the job of a dead letter, or the letter of a redriven record
+	copyOf      *item // the job of a dead letter
 	maxSize     int64 // with headers and framing
 	appendedAt  time.Time
 	seenAt      time.Time // the last check at which plain readers got it
