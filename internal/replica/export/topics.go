@@ -38,7 +38,7 @@ type Topic struct {
 // neededFormat returns the format that t needs, or 0 if format 3 will do.
 func (t *Topic) neededFormat() int {
 	switch {
-	case t.KeepsNulls:
+	case t.KeepsNulls, t.First < t.Floor && !t.Config.KeepUnfinished: // an older import would drop those pinned jobs
 		return entry.Format6
 	case t.HasTransactions, t.EndsWithErasedKey, t.LargestPart != 0:
 		return entry.Format5
