@@ -140,7 +140,6 @@ func (c cloner) item(old *item) *item {
 func (c cloner) letter(old *letter) *letter {
 	return cloneOnce(c.letters, old, func(l *letter) {
 		l.original = c.item(l.original)
-		l.settledIn = c.queue(l.settledIn)
 	})
 }
 

@@ -215,7 +215,6 @@ func (t *topic) noteReturn(r *restore) {
 	for _, x := range t.records {
 		x.restoredAt = time.Now()
 		x.isPacked = false
-		x.isDeletionUnknown = x.deletedBy != nil && !x.deletedBy.isReadable()
 		x.note("restored as %s", t.name)
 	}
 	for _, q := range t.queues {
