@@ -18,6 +18,12 @@ type lastErasures struct {
 	byName *table.Table[string, lastErasure]
 	// forgottenUntil is a time up to which a name without a row may have had erasures; 0: it has had none.
 	forgottenUntil int64
+
+	history erasureHistory // empty before format 6
+}
+
+func newLastErasures() lastErasures {
+	return lastErasures{byName: table.New(lastErasureSchema), history: erasureHistory{rows: table.New(pastErasureSchema)}}
 }
 
 type lastErasure struct {

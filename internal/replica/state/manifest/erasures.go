@@ -19,7 +19,8 @@ const (
 // Range is the offsets [From, To).
 type Range struct{ From, To record.Offset }
 
-func (r *Range) fields(c *row.Codec) {
+// Fields is the stored form of a range.
+func (r *Range) Fields(c *row.Codec) {
 	row.Int(c, 1, &r.From)
 	row.Int(c, 2, &r.To)
 }
@@ -32,14 +33,23 @@ type Erase struct {
 	Time      int64 // of the leader, in unix ns; from format 5 on, and only with ranges or Searched
 	// Searched names a topic in which an erasure has looked for records, perhaps in vain. The entry then has neither Topic nor Ranges.
 	Searched string
+
+	// Format 6 adds the following.
+
+	// IsAll says that the only range begins at 0, and that the topic was trimmed up to its end. Its copies are trimmed too.
+	IsAll bool
+	// Followed is the time of the erasure in the copy's source that this one repeats. Without ranges, it only notes that time.
+	Followed int64
 }
 
 // Fields is the stored form of an Erase.
 func (e *Erase) Fields(c *row.Codec) {
 	row.Int(c, 1, &e.Topic)
-	row.List(c, 2, &e.Ranges, MaxRanges, (*Range).fields)
+	row.List(c, 2, &e.Ranges, MaxRanges, (*Range).Fields)
 	row.Int(c, 3, &e.Time)
 	c.String(4, &e.Searched)
+	c.Bool(5, &e.IsAll)
+	row.Int(c, 6, &e.Followed)
 }
 
 // Erasure is a range of records that read as placeholders, though files may still hold them.
@@ -52,7 +62,7 @@ type Erasure struct {
 
 // Fields is the stored form of an erasure.
 func (e *Erasure) Fields(c *row.Codec) {
-	e.fields(c)
+	e.Range.Fields(c)
 	row.Int(c, 3, &e.Topic)
 	row.Int(c, 4, &e.Index)
 	c.Bool(5, &e.KeepsKeys)

@@ -31,7 +31,7 @@ func (n *Nulls) Fields(c *row.Codec) {
 	row.Int(c, 1, &n.End)
 	row.Int(c, 2, &n.Since)
 	row.Int(c, 3, &n.From)
-	row.Message(c, 4, &n.Kept, (*Range).fields)
+	row.Message(c, 4, &n.Kept, (*Range).Fields)
 }
 
 // Outdates reports whether a key file that was planned at that index may list a tombstone at the offset as a value.

@@ -1,0 +1,90 @@
+package machine
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+
+	"github.com/logd-io/logd/internal/replica/state/manifest"
+	"github.com/logd-io/logd/internal/replica/state/row"
+	"github.com/logd-io/logd/internal/replica/state/table"
+)
+
+// A cluster does not know its mirrors, and a purge forgets an erasure. So from format 6 on, the state keeps a history of the
+// erased ranges, which each copy follows at its own pace. It has no keys, and outlives its topics, as their copies do.
+
+// These constants are part of the format.
+const (
+	// maxHistoryWeight bounds the history. Beyond it, the oldest quarter is forgotten.
+	maxHistoryWeight = 500_000
+	// erasureWeight is what an erasure weighs besides its ranges, each of which weighs 1.
+	erasureWeight = 4
+)
+
+// TopicErasures has the times of some erasures of a partition, as in PastErasure. 0: there is none.
+type TopicErasures struct {
+	Last      int64
+	Forgotten int64 // the newest that has left the history
+	// LastAsCopy is the newest while the partition was a copy. After a failback, its former source needs only the later ones.
+	LastAsCopy int64
+
+	// followed is the newest erasure of another cluster's topic that the partition has followed. The other two name that topic.
+	followed     int64
+	followedLink uint32
+	followedID   uint64
+}
+
+func (e *TopicErasures) fields(c *row.Codec) {
+	row.Int(c, 1, &e.Last)
+	row.Int(c, 2, &e.Forgotten)
+	row.Int(c, 3, &e.LastAsCopy)
+	row.Int(c, 4, &e.followed)
+	row.Int(c, 5, &e.followedLink)
+	row.Int(c, 6, &e.followedID)
+}
+
+// PastErasure is a row of the history. It is immutable.
+type PastErasure struct {
+	Topic uint64
+	// Time rises with each erasure of the topic, even if the leader's clock goes back. A count would not do: a cluster on
+	// restored disks would use its numbers again, and copies would skip those erasures.
+	Time   int64
+	Ranges []manifest.Range
+	IsAll  bool // see manifest.Erase
+}
+
+func (e *PastErasure) key() erasureKey { return erasureKey{e.Topic, e.Time} }
+
+func (e *PastErasure) weight() int { return erasureWeight + len(e.Ranges) }
+
+type erasureKey struct {
+	topic uint64
+	time  int64
+}
+
+var pastErasureSchema = &table.Schema[erasureKey, PastErasure]{
+	Key:     (*PastErasure).key,
+	Compare: func(a, b erasureKey) int { return cmp.Or(cmp.Compare(a.topic, b.topic), cmp.Compare(a.time, b.time)) },
+	Fields: func(e *PastErasure, c *row.Codec) {
+		row.Int(c, 1, &e.Topic)
+		row.Int(c, 2, &e.Time)
+		row.List(c, 3, &e.Ranges, manifest.MaxRanges, (*manifest.Range).Fields)
+		c.Bool(4, &e.IsAll)
+	},
+}
+
+// erasureHistory has the newest erasures of all topics.
+type erasureHistory struct {
+	rows   *table.Table[erasureKey, PastErasure]
+	weight int // of all rows
+}
+
+func (h *erasureHistory) section() section {
+	return section{29, "erasure_history", h.rows, loader(h.rows, func(e *PastErasure) error {
+		if len(e.Ranges) == 0 || slices.ContainsFunc(e.Ranges, func(r manifest.Range) bool { return r.From >= r.To }) {
+			return errors.New("an erasure has an empty range")
+		}
+		h.weight += e.weight()
+		return nil
+	})}
+}
