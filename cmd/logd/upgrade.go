@@ -4,6 +4,7 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"strings"
 
 	"github.com/logd-io/logd/cmd/internal/nodes"
 	"github.com/logd-io/logd/cmd/internal/standalone"
@@ -15,6 +16,15 @@ type upgradeResult struct {
 	Previous uint32 `json:"previous_format"`
 	Format   uint32 `json:"format"`
 	DryRun   bool   `json:"dry_run"`
+	// Effects are sentences for a person.
+	Effects []string `json:"effects,omitempty"`
+}
+
+func (r *upgradeResult) effectsText() string {
+	if len(r.Effects) == 0 {
+		return ""
+	}
+	return "What the switch affects:\n  - " + strings.Join(r.Effects, "\n  - ") + "\n"
 }
 
 func upgradeCommand() cli.Command {
@@ -26,6 +36,9 @@ older versions can no longer read the data. Clients keep working. First upgrade 
 mirrors and backup programs. The switch deletes nothing, and a new cluster needs none.
 docs/ops/upgrade.md has the steps.
 
+The command first names the queues, topics and consumers for which the new format has other
+rules, each with the step to take.
+
 Every node must be running a version that reads the format, whichever of them leads. Otherwise
 the command names the nodes that are old or do not respond, changes nothing, and exits with 1.
 It also changes nothing in a cluster whose format is older than 5, but shows that format.
@@ -36,7 +49,7 @@ Give the address of any node and a certificate of role admin, or -data-dir.`,
 			connect := cli.ConnectFlags(fs, env, cli.Node)
 			format := cli.FormatFlag(fs)
 			yes := yesFlag(fs)
-			dryRun := fs.Bool("dry-run", false, "only check the nodes")
+			dryRun := fs.Bool("dry-run", false, "only check the nodes, and name what the switch affects")
 			dir := fs.String("data-dir", "", "`directory` of a running logd serve or logd dev. It replaces the address and the certificates")
 			return func(ctx context.Context, _ []string) (err error) {
 				if *dir != "" {
@@ -71,22 +84,26 @@ func upgrade(ctx context.Context, env cli.Env, connect *cli.Connect, format cli.
 	if err != nil {
 		return err
 	}
-	r := upgradeResult{Previous: plan.GetPreviousFormat(), Format: plan.GetFormat(), DryRun: dryRun}
+	r := upgradeResult{Previous: plan.GetPreviousFormat(), Format: plan.GetFormat(), DryRun: dryRun, Effects: plan.GetEffects()}
 	switch {
 	case r.Previous == r.Format:
 		return format.Answer(env.Stdout, r, fmt.Sprintf("==> The cluster already has format %d\n", r.Format))
 	case dryRun:
 		result := fmt.Sprintf("==> The cluster can switch from format %d to format %d; nothing was changed\n", r.Previous, r.Format)
-		return format.Answer(env.Stdout, r, result)
+		return format.Answer(env.Stdout, r, r.effectsText()+result)
 	case !yes:
 		warning := fmt.Sprintf("The switch from format %d to format %d cannot be undone: you can no longer roll back to an older version.\n"+
 			"First upgrade all proxies, mirrors and backup programs.", r.Previous, r.Format)
-		if err := confirm(env, format, warning, "upgrade"); err != nil {
+		if err := confirm(env, format, r.effectsText()+warning, "upgrade"); err != nil {
 			return err
 		}
 	}
 	if err := nodes.Upgrade(ctx, connect, r.Format); err != nil {
 		return err
 	}
-	return format.Answer(env.Stdout, r, fmt.Sprintf("==> The cluster has switched permanently to format %d\n", r.Format))
+	result := fmt.Sprintf("==> The cluster has switched permanently to format %d\n", r.Format)
+	if yes { // otherwise the question has shown them
+		result = r.effectsText() + result
+	}
+	return format.Answer(env.Stdout, r, result)
 }

@@ -48,6 +48,18 @@ func TestUpgradeSwitchesOnlyWhenConfirmed(t *testing.T) {
 	require.True(t, leader.hasSwitched.Load())
 }
 
+func TestUpgradeNamesWhatTheSwitchAffects(t *testing.T) {
+	leader := newChangingLeader(slices.Repeat([]uint32{protocol.Current}, 6))
+	leader.effects = []string{"One.", "Two."}
+	command := serveLeader(t, leader, leader.view, protocol.Oldest)
+	const list = "What the switch affects:\n  - One.\n  - Two.\n"
+	require.Contains(t, logd(t, "", append(command, "-dry-run")...).stdout, list)
+	require.Contains(t, logd(t, "", append(command, "-dry-run", "-format", "json")...).stdout, `"Two."`)
+	declined := logd(t, "no\n", command...)
+	require.Contains(t, declined.stdout+declined.stderr, list)
+	require.Contains(t, logd(t, "", append(command, "-yes")...).stdout, list)
+}
+
 // The switch to format 5 deletes keys, so it is left to the release that warns of that.
 func TestUpgradeShowsAClusterThatIsTooOldAndLeavesItAlone(t *testing.T) {
 	leader := newChangingLeader([]uint32{5, 5, 5})
@@ -62,6 +74,7 @@ type changingLeader struct {
 	fakeNode
 	formats     chan uint32
 	hasSwitched atomic.Bool
+	effects     []string
 }
 
 func newChangingLeader(formats []uint32) *changingLeader {
@@ -77,7 +90,7 @@ func (l *changingLeader) Upgrade(_ context.Context, req *nodev1.UpgradeRequest) 
 	if !req.GetDryRun() {
 		l.hasSwitched.Store(true)
 	}
-	return &nodev1.UpgradeResponse{PreviousFormat: protocol.Oldest, Format: <-l.formats}, nil
+	return &nodev1.UpgradeResponse{PreviousFormat: protocol.Oldest, Format: <-l.formats, Effects: l.effects}, nil
 }
 
 func TestUpgradeSwitchesOnlyToThePlannedFormat(t *testing.T) {

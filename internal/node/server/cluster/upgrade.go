@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 
+	"github.com/logd-io/logd/internal/node/server/call"
 	"github.com/logd-io/logd/internal/replica"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 )
@@ -16,5 +17,9 @@ func (m *Members) Upgrade(ctx context.Context, req *nodev1.UpgradeRequest) (*nod
 	if !req.GetDryRun() {
 		return resp, m.Replica.Upgrade(ctx)
 	}
-	return resp, m.Replica.CheckUpgrade(ctx)
+	if err := m.Replica.CheckUpgrade(ctx); err != nil || resp.PreviousFormat == resp.Format {
+		return resp, err
+	}
+	resp.Effects = m.effectsOfSwitch(call.CallerOf(ctx))
+	return resp, nil
 }

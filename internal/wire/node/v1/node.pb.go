@@ -3169,7 +3169,9 @@ type UpgradeResponse struct {
 	// The cluster's format before the call.
 	PreviousFormat uint32 `protobuf:"varint,1,opt,name=previous_format,json=previousFormat,proto3" json:"previous_format,omitempty"`
 	// The newest format, which the cluster now has unless dry_run was set.
-	Format        uint32 `protobuf:"varint,2,opt,name=format,proto3" json:"format,omitempty"`
+	Format uint32 `protobuf:"varint,2,opt,name=format,proto3" json:"format,omitempty"`
+	// With dry_run: what the switch changes for the cluster's present users, each with the step to take first.
+	Effects       []string `protobuf:"bytes,5,rep,name=effects,proto3" json:"effects,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3216,6 +3218,13 @@ func (x *UpgradeResponse) GetFormat() uint32 {
 		return x.Format
 	}
 	return 0
+}
+
+func (x *UpgradeResponse) GetEffects() []string {
+	if x != nil {
+		return x.Effects
+	}
+	return nil
 }
 
 type StatsRequest struct {
@@ -5556,10 +5565,11 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\aservers\x18\x03 \x03(\tR\aservers\"\x11\n" +
 	"\x0fPromiseResponse\")\n" +
 	"\x0eUpgradeRequest\x12\x17\n" +
-	"\adry_run\x18\x01 \x01(\bR\x06dryRun\"^\n" +
+	"\adry_run\x18\x01 \x01(\bR\x06dryRun\"x\n" +
 	"\x0fUpgradeResponse\x12'\n" +
 	"\x0fprevious_format\x18\x01 \x01(\rR\x0epreviousFormat\x12\x16\n" +
-	"\x06format\x18\x02 \x01(\rR\x06formatJ\x04\b\x03\x10\x04J\x04\b\x04\x10\x05\"\x0e\n" +
+	"\x06format\x18\x02 \x01(\rR\x06format\x12\x18\n" +
+	"\aeffects\x18\x05 \x03(\tR\aeffectsJ\x04\b\x03\x10\x04J\x04\b\x04\x10\x05\"\x0e\n" +
 	"\fStatsRequest\"\xd6\a\n" +
 	"\rStatsResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1d\n" +
