@@ -68,6 +68,8 @@ func (c Control) NeededFormat() int {
 	switch {
 	case c.Jump != nil:
 		return Format6
+	case c.Erase != nil && (c.Erase.IsAll || c.Erase.Followed != 0):
+		return Format6
 	case c.CutChecks() != nil, c.Erase != nil && (c.Erase.Time != 0 || c.Erase.Searched != ""):
 		return Format5
 	case c.Consumer != nil && c.Consumer.Op == NoteDeleted:

@@ -97,6 +97,8 @@ var topicSchema = &table.Schema[uint64, Topic]{
 		row.Int(c, 17, &t.LargestPart)
 		c.String(30, (*string)(&t.DeletedQueues))
 		row.Message(c, 18, &t.Transactions, (*PartitionTransactions).fields)
+		row.Message(c, 27, &t.Erasures, (*TopicErasures).fields)
+		row.Optional(c, 28, &t.AgeRaises, (*AgeRaises).fields)
 		row.Optional(c, 40, &t.Past, (*Past).fields)
 	},
 }

@@ -45,7 +45,9 @@ type Topic struct {
 	DeletedQueues record.QueueNames
 
 	Transactions PartitionTransactions
-	Past         *Past // nil unless a restore or a failover has touched it
+	Erasures     TopicErasures // from format 6 on
+	AgeRaises    *AgeRaises    // from format 6 on; nil: there are none
+	Past         *Past         // nil unless a restore or a failover has touched it
 
 	// These follow from the queues, so no checkpoint has them. They are false before format 6.
 	HasQueues, HasDeadJobs bool
@@ -112,7 +114,7 @@ func newTopics() *topics {
 	return &topics{
 		byID: table.New(topicSchema), consumers: table.New(consumerSchema), requestIDs: requestid.New(),
 		ids: make(map[string]uint64), floors: NewFloorIndex(), shares: make(map[uint64]usage), groups: newGroups(),
-		transactions: newTransactions(), erased: lastErasures{byName: table.New(lastErasureSchema)},
+		transactions: newTransactions(), erased: newLastErasures(),
 		formerEnds: table.New(formerEndSchema),
 	}
 }
@@ -323,7 +325,12 @@ func (m *Machine) updateTopic(c *entry.TopicChange, result *Result) Verdict {
 		return v
 	}
 	for _, t := range s.rowsOf(c.Name) {
-		m.setConfig(s.byID.Edit(t.ID), t.Config.With(c.Config, c.Fields))
+		t = s.byID.Edit(t.ID)
+		former := t.Config.RetainAge
+		m.setConfig(t, t.Config.With(c.Config, c.Fields))
+		if s.Format >= entry.Format6 {
+			t.AgeRaises = t.AgeRaises.after(former, AgeRaise{c.Time, t.Config.RetainAge, t.Next})
+		}
 	}
 	if c.IsKafka {
 		s.byID.Edit(rows[0].ID).KafkaSettings = c.KafkaSettings

@@ -794,6 +794,9 @@ type MirrorTopic struct {
 	Declared bool            `protobuf:"varint,34,opt,name=declared,proto3" json:"declared,omitempty"`
 	Settings *TopicSettings  `protobuf:"bytes,35,opt,name=settings,proto3" json:"settings,omitempty"`
 	Erasures *MirrorErasures `protobuf:"bytes,45,opt,name=erasures,proto3" json:"erasures,omitempty"`
+	// The size of the record at refused_offset, if this leader has refused to copy it for that size, and the copy still lacks it.
+	RefusedBytes  uint32 `protobuf:"varint,46,opt,name=refused_bytes,json=refusedBytes,proto3" json:"refused_bytes,omitempty"`
+	RefusedOffset uint64 `protobuf:"varint,47,opt,name=refused_offset,json=refusedOffset,proto3" json:"refused_offset,omitempty"`
 	// As in OffsetsResponse. No batch covers these offsets, and a stream announces the topic when it passes them. It needs format 6.
 	Gaps []uint64 `protobuf:"varint,60,rep,packed,name=gaps,proto3" json:"gaps,omitempty"`
 	// Protocol 5 has these in place of settings. Nodes send both, and only package apiconf needs to know.
@@ -1034,6 +1037,20 @@ func (x *MirrorTopic) GetErasures() *MirrorErasures {
 		return x.Erasures
 	}
 	return nil
+}
+
+func (x *MirrorTopic) GetRefusedBytes() uint32 {
+	if x != nil {
+		return x.RefusedBytes
+	}
+	return 0
+}
+
+func (x *MirrorTopic) GetRefusedOffset() uint64 {
+	if x != nil {
+		return x.RefusedOffset
+	}
+	return 0
 }
 
 func (x *MirrorTopic) GetGaps() []uint64 {
@@ -2161,7 +2178,7 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\aversion\x18\x05 \x01(\x04R\aversion\x12\x18\n" +
 	"\areached\x18\x06 \x01(\x04R\areached\x12\x14\n" +
 	"\x05exact\x18\a \x01(\bR\x05exact\x12\x18\n" +
-	"\arestore\x18\b \x01(\bR\arestore\"\xb0\f\n" +
+	"\arestore\x18\b \x01(\bR\arestore\"\xfc\f\n" +
 	"\vMirrorTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x16\n" +
@@ -2193,7 +2210,9 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\x04open\x18! \x03(\v2\x18.node.v1.OpenTransactionR\x04open\x12\x1a\n" +
 	"\bdeclared\x18\" \x01(\bR\bdeclared\x122\n" +
 	"\bsettings\x18# \x01(\v2\x16.node.v1.TopicSettingsR\bsettings\x123\n" +
-	"\berasures\x18- \x01(\v2\x17.node.v1.MirrorErasuresR\berasures\x12\x12\n" +
+	"\berasures\x18- \x01(\v2\x17.node.v1.MirrorErasuresR\berasures\x12#\n" +
+	"\rrefused_bytes\x18. \x01(\rR\frefusedBytes\x12%\n" +
+	"\x0erefused_offset\x18/ \x01(\x04R\rrefusedOffset\x12\x12\n" +
 	"\x04gaps\x18< \x03(\x04R\x04gaps\x12!\n" +
 	"\fretain_nanos\x18\x05 \x01(\x03R\vretainNanos\x12!\n" +
 	"\fretain_bytes\x18\r \x01(\x03R\vretainBytes\x12'\n" +
