@@ -171,7 +171,7 @@ func (e NotRead) GRPCStatus() *status.Status {
 type OtherCluster struct{ Served, Found string }
 
 func (e OtherCluster) Error() string {
-	return fmt.Sprintf("this proxy serves cluster %s, but the nodes it finds belong to cluster %s; restart the proxy to serve that cluster", e.Served, e.Found)
+	return fmt.Sprintf("this proxy serves cluster %s, but the nodes it finds belong to cluster %s; to serve that cluster, restart the proxy, with its id in cluster_id if it is a new one", e.Served, e.Found)
 }
 
 // GRPCStatus returns e as a gRPC status.
