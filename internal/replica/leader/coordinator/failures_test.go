@@ -30,6 +30,27 @@ func TestANewLeaderGivesEachMemberAFullSession(t *testing.T) {
 	})
 }
 
+// G3.
+func TestAGroupDoesNotWaitASessionForAClientThatHasANewID(t *testing.T) {
+	inCluster(t, func(t *testing.T, c *cluster) {
+		from := func(host string, j Join) Join {
+			j.ClientID, j.ClientHost = "app", host
+			j.SessionTimeout, j.RebalanceTimeout = 45*time.Second, 5*time.Minute
+			return j
+		}
+		c.settle(from("x", newcomer("old")), from("x", newcomer("alive")), from("y", newcomer("other")))
+		c.setTerm(2)
+		joined := c.join(from("x", newcomer("new")))
+		c.pass(14 * time.Second)
+		c.requireStored(entry.GroupPreparing, "alive", "new", "old", "other")
+		c.pass(16*time.Second, "alive")
+		c.requireStored(entry.GroupPreparing, "alive", "new", "other")
+		c.join(from("x", again("alive")))
+		c.join(from("y", again("other")))
+		joined.ends(nil)
+	})
+}
+
 func TestARebalanceContinuesAtTheNextLeader(t *testing.T) {
 	inCluster(t, func(t *testing.T, c *cluster) {
 		c.settle(newcomer("a"))

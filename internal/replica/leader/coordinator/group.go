@@ -18,11 +18,12 @@ type MemberName struct{ ID, InstanceID string }
 // member is a member's row, with what only the leader knows about it.
 type member struct {
 	entry.Member
-	expires  time.Time // the end of its session, unless it waits for a response
-	joining  waiter[Joined]
-	syncing  waiter[Synced]
-	turn     uint64 // orders the members by their last join
-	owesSync bool   // it was told of the generation, and has not asked for its assignment
+	expires     time.Time // the end of its session, unless it waits for a response
+	silentSince time.Time // when its session was renewed, if it has made no call since
+	joining     waiter[Joined]
+	syncing     waiter[Synced]
+	turn        uint64 // orders the members by their last join
+	owesSync    bool   // it was told of the generation, and has not asked for its assignment
 
 	revokeBy   time.Time // the end of its rebalance timeout, while it has partitions to give up
 	reader     Reader    // of its last heartbeat; nil: this leader has had none

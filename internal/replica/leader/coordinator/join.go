@@ -82,6 +82,7 @@ func (g *group) add(j Join, w waiter[Joined]) error {
 		g.ProtocolType = j.ProtocolType
 		g.creator = j.Creator
 	}
+	g.hurryFormerSelves(&j.Member)
 	g.invited.remove(j.ID)
 	g.members.set(j.ID, member{Member: j.Member})
 	g.awaitGeneration(j.ID, w, "has joined")

@@ -71,7 +71,22 @@ func (g *group) dismiss(m *member, why string) {
 func (g *group) touch(id string) *member {
 	m := g.members.edit(id)
 	m.expires = time.Time{}
+	m.silentSince = time.Time{}
 	return m
+}
+
+// hurryFormerSelves shortens the sessions of the members that a newcomer may have been before an outage. A client whose session
+// has passed gives up its id, and the group would wait a whole session for that. A live client with the same name on the same host
+// keeps its place, since it sends a heartbeat within a third of its session.
+func (g *group) hurryFormerSelves(newcomer *entry.Member) {
+	for id, m := range g.members.rows {
+		isSameClient := m.ClientID != "" && m.ClientID == newcomer.ClientID && m.ClientHost == newcomer.ClientHost
+		if !isSameClient || m.InstanceID != "" || m.silentSince.IsZero() {
+			continue
+		}
+		patience := max(m.SessionTimeout/3, minSession)
+		g.members.edit(id).expires = g.after(max(patience-time.Since(m.silentSince), 0))
+	}
 }
 
 // after returns the end of a timeout that starts now, and makes sure that the runner wakes by then.
@@ -93,7 +108,9 @@ func (g *group) isDue(asOf time.Time) bool { return !g.due.IsZero() && !g.due.Af
 func (g *group) renew() {
 	g.due = time.Time{}
 	for id := range g.members.rows {
-		if m := g.touch(id); len(m.Revoking) > 0 {
+		m := g.touch(id)
+		m.silentSince = time.Now()
+		if len(m.Revoking) > 0 {
 			m.revokeBy = g.after(max(m.RebalanceTimeout, minSession))
 		}
 	}
