@@ -1,7 +1,9 @@
 package client
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -37,25 +39,50 @@ func (s KeySet) Linearizable() KeySet {
 	return s
 }
 
+// DoubtfulKeysError is the error of a [KeySet.Get] that has read all other keys. It wraps the refusal of the first one.
+type DoubtfulKeysError struct {
+	// Keys may have lost their newest records in some partition. Write or delete them again.
+	Keys    []string
+	refusal error
+}
+
+func (e *DoubtfulKeysError) Error() string {
+	return fmt.Sprintf("%d of the keys cannot be read: %v", len(e.Keys), e.refusal)
+}
+
+func (e *DoubtfulKeysError) Unwrap() error { return e.refusal }
+
 // Get returns the newest record of each key, in the order of the keys, and nil for a key that does not exist. It makes
 // as many calls as that takes. If the records must be of one moment, use [KeySet.Snapshot].
+//
+// With a [*DoubtfulKeysError], it returns the records too, and nil for the keys that the error names.
 func (s KeySet) Get(ctx context.Context) (records []*logv1.Record, _ error) {
+	var doubtful DoubtfulKeysError
 	for len(s.keys) > 0 {
 		page, topicID, err := s.readPage(ctx)
-		if err != nil {
+		switch {
+		case apierr.ReasonOf(err) == apierr.ReasonPartitioned:
+			doubtful.Keys = append(doubtful.Keys, string(s.keys[0]))
+			doubtful.refusal = cmp.Or(doubtful.refusal, err)
+			page = []*logv1.KeyResult{nil}
+		case err != nil:
 			return nil, err
+		default:
+			// The other keys must not come from a new topic of the same name.
+			s.topic = s.topic.WithID(topicID)
 		}
 		records = appendRecordsOf(records, page)
 		s.keys = s.keys[len(page):]
-		// The other keys must not come from a new topic of the same name.
-		s.topic = s.topic.WithID(topicID)
+	}
+	if doubtful.Keys != nil {
+		return records, &doubtful
 	}
 	return records, nil
 }
 
 // Snapshot is Get at one moment: it sees all of an atomic write, or none of it. If more is true, it has returned the
-// records of only the first keys. That happens beyond 1,000 keys or about 1 MiB, and beyond 16 records while some are
-// being fetched from the bucket.
+// records of only the first keys. That happens beyond 1,000 keys or about 1 MiB, beyond 16 records while some are
+// being fetched from the bucket, and before a doubtful key. If the first key is doubtful, it fails with PARTITIONED.
 func (s KeySet) Snapshot(ctx context.Context) (records []*logv1.Record, more bool, _ error) {
 	results, more, err := s.Find(ctx)
 	return appendRecordsOf(nil, results), more, err

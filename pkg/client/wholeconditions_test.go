@@ -121,6 +121,22 @@ func testDoubtfulKeyIsRefused(t *testing.T, c *client.Client) {
 	_, err = key.IfExists().Append(ctx, "", &logv1.Record{})
 	require.Equal(t, apierr.ReasonPartitioned, apierr.ReasonOf(err), "%v", err)
 	require.ErrorContains(t, err, "may be outdated")
+
+	topic := c.Topic("trimmed")
+	for _, sound := range []string{"a", "z"} {
+		_, err := topic.Key(sound).Append(ctx, "", &logv1.Record{Value: []byte(sound)})
+		require.NoError(t, err)
+	}
+	first, more, err := topic.Keys("absent", "a", "k", "z").Snapshot(ctx)
+	require.NoError(t, err)
+	require.True(t, more)
+	require.Len(t, first, 2)
+	all, err := topic.Keys("a", "k", "z").Get(ctx)
+	require.Equal(t, apierr.ReasonPartitioned, apierr.ReasonOf(err), "%v", err)
+	var doubtful *client.DoubtfulKeysError
+	require.ErrorAs(t, err, &doubtful)
+	require.Equal(t, []string{"k"}, doubtful.Keys)
+	require.Equal(t, "a,,z", fmt.Sprintf("%s,%s,%s", all[0].GetValue(), all[1].GetValue(), all[2].GetValue()))
 }
 
 // addUnique adds the job of a key from several producers at once, and returns how many have succeeded.

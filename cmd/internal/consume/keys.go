@@ -96,7 +96,7 @@ func (l *KeyList) lookUp(ctx context.Context, topic *client.Topic) error {
 		case apierr.ReasonOf(err) != apierr.ReasonPartitioned:
 			return err
 		case count > 1:
-			count /= 2 // one doubtful key fails the whole call
+			count /= 2 // a node of protocol 5 fails the whole call for any doubtful key
 		default:
 			l.doubt(keys[0])
 			keys = keys[1:]

@@ -2,6 +2,7 @@ package catalog
 
 import (
 	"cmp"
+	"errors"
 	"slices"
 
 	"github.com/logd-io/logd/internal/replica/store/pack"
@@ -19,8 +20,13 @@ func (ks *Keys) readNewest(scope keyScope, id uint64, keys [][]byte, maxBytes in
 		k.patience = pack.NoWait
 		rows := make([]pack.KeyRow, 0, len(keys))
 		owners := make([]int, 0, len(keys)) // for each row, the index of its key
+		known := len(keys)
 		for i, key := range keys {
 			r, ok, err := k.newest(key)
+			if i > 0 && errors.As(err, new(*DoubtfulKeyError)) {
+				known = i // only the page that begins with that key is refused
+				break
+			}
 			if err != nil {
 				return err
 			}
@@ -36,14 +42,14 @@ func (ks *Keys) readNewest(scope keyScope, id uint64, keys [][]byte, maxBytes in
 		if err != nil && !mayEndEarly {
 			return err
 		}
-		page = KeyPage{Topic: k.Topic, Records: make([]record.Batch, len(keys)), More: len(loaded) < len(rows)}
+		page = KeyPage{Topic: k.Topic, Records: make([]record.Batch, known), More: len(loaded) < len(rows) || known < len(keys)}
 		for i, one := range loaded {
 			page.Records[owners[i]] = one
 		}
 		if k.whole != nil {
 			k.whole.describe(&page, rows, owners)
 		}
-		if page.More {
+		if len(loaded) < len(rows) {
 			page.Records = page.Records[:owners[len(loaded)]]
 		}
 		return nil

@@ -160,7 +160,8 @@ func (w *wholeKeys) describe(page *KeyPage, rows []pack.KeyRow, owners []int) {
 	}
 }
 
-// ReadNewestOfAll is ReadNewest for the whole topic whose partition 0 has that id. It can also return a *DoubtfulKeyError.
+// ReadNewestOfAll is ReadNewest for the whole topic whose partition 0 has that id. The page ends before a doubtful key. If that
+// is the first, the error is a *DoubtfulKeyError.
 func (ks *Keys) ReadNewestOfAll(id uint64, keys [][]byte, maxBytes int) (KeyPage, error) {
 	return ks.readNewest(ks.wholeKeysOf, id, keys, maxBytes)
 }
