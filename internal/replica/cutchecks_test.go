@@ -2,6 +2,7 @@ package replica_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -13,6 +14,7 @@ import (
 	"github.com/logd-io/logd/internal/replica"
 	"github.com/logd-io/logd/internal/replica/leader/dispatch"
 	"github.com/logd-io/logd/internal/replica/state/entry"
+	"github.com/logd-io/logd/internal/replica/state/manifest"
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
@@ -142,5 +144,32 @@ func TestATrimChecksAgainAfterAnotherHasOvertakenIt(t *testing.T) {
 		}
 		require.NoError(t, trims.Wait())
 		c.requireOnlyAnnRevived()
+	})
+}
+
+// K2. The reader has got the value of ann, and has a clean offset beyond her tombstone.
+func TestATombstoneDoesNotExpireUnnoticedAfterATrimOfItsValue(t *testing.T) {
+	t.Parallel()
+	withKeyedJobs(t, record.TopicConfig{Partitions: 2, TombstoneAge: time.Minute}, func(t *testing.T, c keyedJobs) {
+		c.put("docs", "ann", "1")
+		c.put("docs:1", "ann", "")
+		c.put("docs:1", "bob", "1")
+		hidesAnn := func() bool {
+			c.pack()
+			time.Sleep(10 * time.Minute)
+			return !slices.Equal(c.leader().storedOffsets("docs:1"), []record.Offset{1})
+		}
+		require.True(t, hidesAnn())
+		clean := c.topic("docs:1").Keys.Clean
+		require.EqualValues(t, 2, clean)
+
+		r := c.leader().r
+		require.NoError(t, r.TrimTopic(t.Context(), "docs", 0, 1))
+		purge, err := r.Erase(t.Context(), "docs", manifest.Erase{})
+		require.NoError(t, err)
+		c.eventually(func() bool { return c.confirmsPurge(purge) }, "purged")
+		require.False(t, hidesAnn())
+		keys := c.topic("docs:1").Keys
+		require.True(t, keys.HasPassed(0, clean))
 	})
 }

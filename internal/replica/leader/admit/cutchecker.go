@@ -17,7 +17,8 @@ import (
 )
 
 // A tombstone can hide an older value in another partition. If a trim or a size took it, every reader of the whole topic would
-// have to stop at that value (K5). So the leader first appends it again.
+// have to stop at that value (K5). So the leader first appends it again. It does so too before a cut takes the value,
+// since the tombstone could then expire before a reader of that value has seen it (K2).
 //
 // The new tombstone goes to the partition of the old one, where the key is deleted already. In the value's partition it would
 // delete a record that Kafka keeps. It has the condition that the key is absent, so it never undoes a write in between.
@@ -55,23 +56,30 @@ func NewCutChecker(s *Submitter) *CutChecker {
 func (c *CutChecker) Check(ctx context.Context, base string, floors map[uint64]record.Position, until time.Time) (*entry.CutCheck, error) {
 	keys := c.submitter.cfg.Catalog.Keys
 	check, err := keys.CheckCuts(ctx, base, floors, until)
-	if err != nil || check == nil || !slices.ContainsFunc(check.Doubts, func(d entry.Doubts) bool { return d.RevivedBefore > 0 }) {
+	if err != nil || check == nil {
 		return check, err
 	}
-	if err := c.renewAll(ctx, check.Topic, floors); err != nil {
-		c.submitter.cfg.Logger.Debug("the leader could not append the tombstones again that a cut deletes", "topic", base, "err", err)
+	c.renewAll(ctx, check.Topic, floors, keys.OutlastingTombstones)
+	if !slices.ContainsFunc(check.Doubts, func(d entry.Doubts) bool { return d.RevivedBefore > 0 }) {
+		return check, nil
 	}
+	c.renewAll(ctx, check.Topic, floors, keys.LostTombstones)
 	return keys.CheckCuts(ctx, base, floors, until)
 }
 
-func (c *CutChecker) renewAll(ctx context.Context, firstID uint64, floors map[uint64]record.Position) error {
+// tombstoneSearch finds tombstones in the topic whose partition 0 has an id.
+type tombstoneSearch func(ctx context.Context, id uint64, floors map[uint64]record.Position) (catalog.Tombstones, error)
+
+func (c *CutChecker) renewAll(ctx context.Context, firstID uint64, floors map[uint64]record.Position, search tombstoneSearch) {
 	ctx, cancel := context.WithTimeout(ctx, renewalPatience)
 	defer cancel()
-	needed, err := c.submitter.cfg.Catalog.Keys.NeededTombstones(ctx, firstID, floors)
+	needed, err := search(ctx, firstID, floors)
 	for _, id := range slices.Sorted(maps.Keys(needed)) {
 		err = cmp.Or(err, c.renew(ctx, firstID, id, needed[id]))
 	}
-	return err
+	if err != nil {
+		c.submitter.cfg.Logger.Debug("the leader could not append tombstones again before a cut", "topic_id", firstID, "err", err)
+	}
 }
 
 // renew appends the tombstones at some sorted offsets of a partition again.

@@ -84,23 +84,6 @@ func (ks *Keys) tryCutCheck(ctx context.Context, id uint64, floors map[uint64]re
 	return s.result(), nil
 }
 
-// NeededTombstones returns the records that some cuts would delete although they may hide a value in another partition, as sorted
-// offsets by the ids of their partitions. id is that of partition 0. The result lacks those that a check cannot look up, and may
-// have values whose own tombstones are lost.
-func (ks *Keys) NeededTombstones(ctx context.Context, id uint64, floors map[uint64]record.Position) (map[uint64][]record.Offset, error) {
-	k, err := ks.wholeKeysOf(id)
-	if err != nil {
-		return nil, err
-	}
-	k.keyBuffers = new(keyBuffers)
-	s := newCutSearch(&k, floors)
-	err = s.lookUp(ctx)
-	for _, offsets := range s.needed {
-		slices.Sort(offsets)
-	}
-	return s.needed, err
-}
-
 // keySpan is the records of one partition at the positions [from, to).
 type keySpan struct {
 	*topicKeys
@@ -116,8 +99,8 @@ type cutSearch struct {
 	overlapEnd record.Position
 
 	check             entry.CutCheck
-	doubtful, revived map[uint64]foundDoubt      // by id
-	needed            map[uint64][]record.Offset // by id: the lost tombstones that hide a value which stays
+	doubtful, revived map[uint64]foundDoubt // by id
+	needed            Tombstones            // those that the leader should append again
 }
 
 // foundDoubt is the values of one partition that a search has found to be in doubt.
@@ -128,7 +111,7 @@ type foundDoubt struct {
 
 func newCutSearch(k *topicKeys, floors map[uint64]record.Position) *cutSearch {
 	s := &cutSearch{floors: make(map[uint64]record.Position), doubtful: make(map[uint64]foundDoubt), revived: make(map[uint64]foundDoubt)}
-	s.needed = make(map[uint64][]record.Offset)
+	s.needed = make(Tombstones)
 	var all []*machine.Topic
 	for i := range k.whole.partitions {
 		p := k.partition(i)
@@ -166,15 +149,14 @@ func (s *cutSearch) exposedBy(lost []keySpan) (exposed []keySpan) {
 // lookUp judges each key that may be affected. Such a key is among both the lost and the exposed records, so it is enough that
 // one of the two has few keys.
 func (s *cutSearch) lookUp(ctx context.Context) error {
-	limit := min(maxCutKeys, maxCutLookups/len(s.partitions))
 	for _, spans := range [][]keySpan{s.lost, s.exposed} {
-		if isDone, err := s.judgeAll(ctx, spans, false, limit); isDone || err != nil {
+		if isDone, err := s.judgeAll(ctx, spans, false, s.judge); isDone || err != nil {
 			return err
 		}
 	}
 	// Streams and cursors stop only for tombstones, of which there may be far fewer.
 	s.assumeOutdated()
-	isDone, err := s.judgeAll(ctx, s.lost, true, limit)
+	isDone, err := s.judgeAll(ctx, s.lost, true, s.judge)
 	if !isDone && err == nil {
 		s.assumeRevived()
 	}
@@ -182,7 +164,8 @@ func (s *cutSearch) lookUp(ctx context.Context) error {
 }
 
 // judgeAll judges the keys of some records. If they exceed the limit, it judges none, and returns false.
-func (s *cutSearch) judgeAll(ctx context.Context, spans []keySpan, onlyDeletions bool, limit int) (isDone bool, _ error) {
+func (s *cutSearch) judgeAll(ctx context.Context, spans []keySpan, onlyDeletions bool, judge func(record.KeyHash) error) (isDone bool, _ error) {
+	limit := min(maxCutKeys, maxCutLookups/len(s.partitions))
 	keys := keySet{hashes: make(map[record.KeyHash]struct{}), limit: limit, onlyDeletions: onlyDeletions}
 	for _, span := range spans {
 		if err := keys.addSpan(ctx, span); err != nil || keys.isFull() {
@@ -191,7 +174,7 @@ func (s *cutSearch) judgeAll(ctx context.Context, spans []keySpan, onlyDeletions
 	}
 	// In the order of the key files, neighbours share the blocks that a lookup reads.
 	for _, hash := range slices.SortedFunc(maps.Keys(keys.hashes), func(a, b record.KeyHash) int { return cmp.Compare(a[0], b[0]) }) {
-		if err := cmp.Or(ctx.Err(), s.judge(hash)); err != nil {
+		if err := cmp.Or(ctx.Err(), judge(hash)); err != nil {
 			return false, err
 		}
 	}
