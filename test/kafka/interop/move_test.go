@@ -54,9 +54,8 @@ func TestMoveFromKafka(t *testing.T) {
 	keys := "http://" + w.Proxy[0].Addr + "/v1/topics/prices/keys/"
 	require.Equal(t, "3", run(t, "", "curl", "-fsS", keys+"tea"))
 	require.Equal(t, "404", run(t, "", "curl", "-s", "-o", "/dev/null", "-w", "%{http_code}", keys+"milk"))
-	settings := logd.run("kafka-configs --describe --topic orders", "retention.ms=2592000000 .*", "cleanup.policy=delete .*")
-	require.NotContains(t, settings, "retention.bytes")
-	settings = logd.run("kafka-configs --describe --topic prices", "cleanup.policy=compact .*", "delete.retention.ms=86400000 .*")
+	logd.run("kafka-configs --describe --topic orders", "retention.ms=2592000000 .*", "retention.bytes=1000000 .*", "cleanup.policy=delete .*")
+	settings := logd.run("kafka-configs --describe --topic prices", "cleanup.policy=compact .*", "delete.retention.ms=86400000 .*")
 	require.NotContains(t, settings, "\nretention.ms", "the broker's file has log.retention.ms")
 }
 
