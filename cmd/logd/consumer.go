@@ -81,9 +81,6 @@ func deleteConsumer(kind record.Consumer) func(*flag.FlagSet, cli.Env) cli.Actio
 	}
 }
 
-const recreationWarning = "a running worker recreates a deleted queue at offset 0, and runs every retained record again. " +
-	"To drop a queue's jobs, use 'logd queue purge'"
-
 func (c *consumerCall) delete(ctx context.Context, ask bool) error {
 	if ask {
 		if err := c.confirmDelete(ctx); err != nil {
@@ -98,9 +95,6 @@ func (c *consumerCall) delete(ctx context.Context, ask bool) error {
 	})
 	if err != nil {
 		return err
-	}
-	if c.Queue && !ask {
-		warnf(c.env)("%s", recreationWarning)
 	}
 	return c.format.Answer(c.env.Stdout, consumerJSON{c.Topic, c.Name}, fmt.Sprintf("==> Deleted %s %s\n", c.Kind(), c.title()))
 }
@@ -118,10 +112,11 @@ func (c *consumerCall) confirmDelete(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	warning := fmt.Sprintf("This deletes %s %s, with a lag of %d. Its next use begins at the lowest offset.", c.Kind(), c.title(), found.GetLag())
+	afterwards := "Its next use begins at the lowest offset."
 	if c.Queue {
-		warning += "\nWarning: " + recreationWarning + "."
+		afterwards = "Its workers fail until someone creates it again."
 	}
+	warning := fmt.Sprintf("This deletes %s %s, with a lag of %d. %s", c.Kind(), c.title(), found.GetLag(), afterwards)
 	return confirm(c.env, *c.format, warning, c.Name)
 }
 

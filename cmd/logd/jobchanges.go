@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
@@ -40,7 +41,10 @@ queue cancel -topic orders -record-key ann mail`,
 				if err != nil {
 					return err
 				}
-				defer c.warnOfUnchanged(offsets, n, "already finished")
+				// A finished job is what the user wants, so the command is idempotent.
+				if err := checkChanged(offsets, n, "already finished"); err != nil {
+					defer warnf(env)("%v", err)
+				}
 				return c.writeCount("Jobs cancelled in", n)
 			})
 		},
@@ -53,8 +57,8 @@ func queueMoveCommand() cli.Command {
 		Synopsis: "Give jobs another due time",
 		Args:     "<queue> [<offset>...]",
 		Long: `Schedules jobs for an earlier or later time. It moves those that are scheduled, dead, or ready for
-their first attempt, and ignores the others. A dead job gets all its attempts again. The time must
-come before retention deletes a job's record.` + byKeyHelp + changeJobsHelp,
+their first attempt, and then fails if you chose others. A dead job gets all its attempts again.
+The time must come before retention deletes a job's record.` + byKeyHelp + changeJobsHelp,
 		Examples: `queue move -topic orders -delay 2h mail 4711
 queue move -topic orders -delay 7d -record-key ann mail`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
@@ -69,8 +73,7 @@ queue move -topic orders -delay 7d -record-key ann mail`,
 				if err != nil {
 					return err
 				}
-				defer c.warnOfUnchanged(offsets, n, "finished, leased, waiting for a retry, or in line for their key")
-				return c.writeCount("Jobs moved in", n)
+				return cmp.Or(c.writeCount("Jobs moved in", n), checkChanged(offsets, n, "finished, leased, waiting for a retry, or in line for their key"))
 			})
 			return func(ctx context.Context, args []string) error {
 				if due == nil {
@@ -87,7 +90,8 @@ func queueRunCommand() cli.Command {
 		Name:     "queue run",
 		Synopsis: "Run scheduled, delayed or dead jobs now",
 		Args:     "<queue> <offset>...",
-		Long:     `Makes scheduled, delayed or dead jobs ready for a worker. A dead job gets all its attempts again.` + changeJobsHelp,
+		Long: `Makes scheduled, delayed or dead jobs ready for a worker. A dead job gets all its attempts again.
+The command then fails if you chose a job in another state.` + changeJobsHelp,
 		Examples: `queue run -topic orders mail 4711`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			return jobsAction(fs, env, func(ctx context.Context, c *consumerCall, offsets []uint64) error {
@@ -98,8 +102,7 @@ func queueRunCommand() cli.Command {
 				if err != nil {
 					return err
 				}
-				defer c.warnOfUnchanged(offsets, n, "not scheduled, delayed or dead")
-				return c.writeCount("Jobs made ready in", n)
+				return cmp.Or(c.writeCount("Jobs made ready in", n), checkChanged(offsets, n, "not scheduled, delayed or dead"))
 			})
 		},
 	}
@@ -108,97 +111,35 @@ func queueRunCommand() cli.Command {
 func queueRedriveCommand() cli.Command {
 	return cli.Command{
 		Name:     "queue redrive",
-		Synopsis: "Send dead jobs back to their queue",
+		Synopsis: "Run dead jobs again",
 		Args:     "<queue> [<offset>...]",
-		Long: `Runs dead jobs again, with all their attempts: those at the offsets, or else all, oldest first.
-'logd queue jobs -state dead' lists them. They keep their offsets, and nothing is appended.
-This needs the permission that deletes the queue. -address is a proxy or any node.
-
-Without offsets, you also need permission to consume <topic>.dead. Its cursor redrive.<queue>
-keeps the progress, so you can interrupt and retry the command. If a job cannot be redriven in
-place, the command appends its dead letter to the topic, which needs permission to produce. The
-other queues skip that record; cursors and plain readers see it. This happens if the queue has
-forgotten the job, as after -dead-age, or if you may not delete the queue.
-
-In a topic with keys, the letter of a forgotten job is left out if its key was deleted or written
-since. The command warns of it, and the letter stays in <topic>.dead. If retention has deleted the
-records that would tell of a deletion, the command stops at that letter, unless you give -in-doubt.`,
+		Long: `Runs dead jobs again, with all their attempts: those at the offsets, or else all.
+'logd queue jobs -state dead' lists them. They keep their offsets, and nothing is appended, so no
+other reader sees them again. You can interrupt and repeat the command.` + changeJobsHelp,
 		Examples: `queue redrive -topic orders mail
 queue redrive -topic orders mail 4711 4712
 queue redrive -topic orders -n 1 mail`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
-			limit := fs.Uint64("n", 0, "`number` of dead jobs after which to end. Default: no limit")
-			inDoubt := fs.String("in-doubt", "", "`send` or skip the dead letters whose keys may have been deleted. Default: stop at the first")
-			return jobsAction(fs, env, func(ctx context.Context, c *consumerCall, offsets []uint64) error {
-				policy := client.DoubtPolicy(*inDoubt)
+			limit := fs.Uint64("n", 0, "`number` of dead jobs to run, of those that died first. Default: all")
+			return jobsAction(fs, env, func(ctx context.Context, c *consumerCall, offsets []uint64) (err error) {
+				var n uint64
 				switch {
-				case policy != client.StopInDoubt && policy != client.SendInDoubt && policy != client.SkipInDoubt:
-					return cli.Usagef("-in-doubt is %q; give send or skip", *inDoubt)
 				case len(offsets) == 0:
-					return c.redriveAll(ctx, *limit, policy)
+					n, err = c.queue().RedriveAll(ctx, *limit)
 				case cli.IsSet(fs, "n"):
 					return cli.Usagef("give either -n or offsets")
+				default:
+					n, err = c.queue().RedriveChosen(ctx, offsets)
 				}
-				n, err := c.queue().RedriveChosen(ctx, offsets)
 				if err != nil {
 					return err
 				}
-				defer c.warnOfUnchanged(offsets, n, "not dead")
-				return c.writeRedriven(client.Redriven{InPlace: n}, 0)
+				err = c.format.Answer(c.env.Stdout, redriveResult{consumerJSON{c.Topic, c.Name}, n},
+					fmt.Sprintf("==> Dead letters sent back to queue %s: %d\n", c.title(), n))
+				return cmp.Or(err, checkChanged(offsets, n, "not dead"))
 			})
 		},
 	}
-}
-
-func (c *consumerCall) redriveAll(ctx context.Context, limit uint64, inDoubt client.DoubtPolicy) error {
-	progress := cli.ShowCounter(c.env, "redriving", "dead jobs")
-	var leftOut leftOutLetters
-	sent, dead, err := c.queue().RedriveAll(ctx, client.RedriveOptions{
-		Limit: limit, Progress: progress.Store, LeftOut: leftOut.add, InDoubt: inDoubt,
-	})
-	progress.Stop()
-	leftOut.warn(c.env)
-	if err != nil {
-		return err
-	}
-	if dead.GetLowest() > 0 {
-		fmt.Fprintf(c.env.Stderr, "Retention has deleted the first %d records of %s, whether they were sent back or not. To keep dead letters longer: logd topic set -retain-age\n",
-			dead.GetLowest(), dead.GetName())
-	}
-	return c.writeRedriven(sent, leftOut.count)
-}
-
-// maxNamedLetters is how many left-out letters a redrive names one by one.
-const maxNamedLetters = 20
-
-// leftOutLetters gathers the dead letters that a redrive has passed without running their jobs.
-type leftOutLetters struct {
-	named []client.LeftOutLetter
-	count uint64
-}
-
-func (l *leftOutLetters) add(letter client.LeftOutLetter) {
-	l.count++
-	if len(l.named) < maxNamedLetters {
-		l.named = append(l.named, letter)
-	}
-}
-
-func (l *leftOutLetters) warn(env cli.Env) {
-	for _, letter := range l.named {
-		warnf(env)("left out the dead letter at offset %d of %s, since %s", letter.Offset, letter.Topic, letter.Why)
-	}
-	if l.count > 0 {
-		warnf(env)("dead letters left out: %d. They stay in their topic; to run such a job anyway, read its letter with 'logd consume', and produce it again", l.count)
-	}
-}
-
-func (c *consumerCall) writeRedriven(sent client.Redriven, leftOut uint64) error {
-	if sent.Appended > 0 {
-		defer warnf(c.env)("%d of them went back as new records, which cursors and plain readers see; 'logd queue redrive -h' says why", sent.Appended)
-	}
-	return c.format.Answer(c.env.Stdout, redriveResult{consumerJSON{c.Topic, c.Name}, sent.Total(), sent.Appended, leftOut},
-		fmt.Sprintf("==> Dead letters sent back to queue %s: %d\n", c.title(), sent.Total()))
 }
 
 func queuePurgeCommand() cli.Command {
@@ -331,11 +272,12 @@ func (c *consumerCall) ask(yes bool, warning string, args ...any) error {
 	return confirm(c.env, *c.format, fmt.Sprintf(warning, args...), c.Name)
 }
 
-// warnOfUnchanged reports jobs that a command has ignored. They are no error, so that the command is idempotent.
-func (c *consumerCall) warnOfUnchanged(offsets []uint64, changed uint64, why string) {
+// checkChanged returns an error if a command has left some of the chosen jobs as they were.
+func checkChanged(offsets []uint64, changed uint64, why string) error {
 	if n := uint64(len(offsets)); changed < n {
-		warnf(c.env)("ignored %d of the jobs (%s); 'logd queue job' shows a job's state", n-changed, why)
+		return fmt.Errorf("ignored %d of the jobs (%s); 'logd queue job' shows a job's state", n-changed, why)
 	}
+	return nil
 }
 
 func (c *consumerCall) writeCount(title string, n uint64) error {
@@ -350,8 +292,6 @@ type (
 	}
 	redriveResult struct {
 		consumerJSON
-		Sent     uint64 `json:"sent"`
-		Appended uint64 `json:"appended"` // how many of Sent are new records
-		LeftOut  uint64 `json:"left_out,omitempty"`
+		Sent uint64 `json:"sent"`
 	}
 )

@@ -47,11 +47,14 @@ queue jobs -topic orders -state dead -n 0 -format json mail`,
 			var f client.JobFilter
 			cli.ChoiceVar(fs, &state, "state", "list only such jobs. Default: all", "ready", "scheduled", "delayed", "leased", "blocked", "dead")
 			fs.Uint64Var(&f.From, "from", 0, "lowest `offset` to list. Default: 0")
-			fs.Uint64Var(&f.Limit, "n", 100, "largest `number` of jobs to list; 0 means all. Default: 100")
+			fs.Uint64Var(&f.Limit, "n", 100, "largest `number` of jobs to list; 0 means all. Default: 100 on a terminal, else all")
 			partition := fs.Uint64("from-partition", 0, "`partition` of -from, if the topic has several. The list goes on with the later ones")
 			chosenKey := jobKeyFlags(fs)
 			return consumerAction(fs, env, queueKind, func(ctx context.Context, c *consumerCall) error {
 				f.State = logv1.JobState(logv1.JobState_value[jobStatePrefix+strings.ToUpper(state)])
+				if env.IsRedirected && !cli.IsSet(fs, "n") { // a script would not notice that the list is cut
+					f.Limit = 0
+				}
 				if cli.IsSet(fs, "from-partition") {
 					f.FromPartition = new(uint32(min(*partition, record.MaxPartitions)))
 				}

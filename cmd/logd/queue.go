@@ -29,7 +29,7 @@ func queueListCommand() cli.Command {
 
 LAG counts the unfinished records, and OLDEST is the age of the first. IN FLIGHT counts those
 with workers, WAITING the idle workers, and DEAD all dead letters so far, also redriven ones.
-LOST counts the jobs that retention has deleted before they were finished. The other columns
+LOST counts the jobs whose records were deleted before they were finished. The other columns
 count the jobs in the states that 'logd queue jobs -h' explains.
 
 A queue has one row, with the sums of its PARTITIONS. PAUSED is that of the first. With
@@ -80,7 +80,7 @@ func queueCreateCommand() cli.Command {
 		Synopsis: "Create a queue",
 		Args:     "<name>",
 		Long: `Creates a queue, and fails if it exists. A worker creates its queue by itself, so you need this
-only for other settings, a later start, or if the nodes have queues { create = false }.
+only for other settings, a later start, a queue that was deleted, or with queues { create = false }.
 -address is a proxy or any node.`,
 		Examples: `queue create -topic orders -from latest mail
 queue create -topic orders -by-key -max-attempts 10 ledger
@@ -145,9 +145,9 @@ func settingsFlags(fs *flag.FlagSet) func() *logv1.QueueSettings {
 			return new(uint64(d.Milliseconds()))
 		}
 	}
-	backoff := millis("backoff", "`duration` from a job's first failure to its next attempt, unless its worker names one.\nIt doubles with each failure. A new queue has 0: no backoff")
+	backoff := millis("backoff", "`duration` from a job's first failure to its next attempt, unless its worker names one.\nIt doubles with each failure. A new queue has 0, which waits 4s, 40s, 400s and then 1h")
 	maxBackoff := millis("max-backoff", "longest `duration` of the backoff, at most 366d. A new queue has 1h, or -backoff if that is longer")
-	deadAge := millis("dead-age", "`duration` for which a dead job can be listed and redriven in place, at most 366d. A new queue has 30d")
+	deadAge := millis("dead-age", "`duration` for which a dead job can be listed and redriven, at most 366d. A new queue has 30d")
 	rateAndCron := rateAndCronFlags(fs)
 	given := func(name string, n int64) *uint32 {
 		if !cli.IsSet(fs, name) {
@@ -264,8 +264,8 @@ func queueDeleteCommand() cli.Command {
 		Synopsis: "Delete a queue",
 		Args:     "<queue>",
 		Long: `Deletes a queue; the records and the dead letters stay. On a terminal, the command asks first.
-Stop its workers first: a running worker recreates the queue at offset 0, and runs every retained
-record again. To drop a queue's jobs, use 'logd queue purge'. -address is a proxy or any node.`,
+Its workers then fail with QUEUE_NOT_FOUND, until 'logd queue create' creates it again.
+To drop only a queue's jobs, use 'logd queue purge'. -address is a proxy or any node.`,
 		Examples: `queue delete -topic orders mail`,
 		Setup:    deleteConsumer(queueKind),
 	}
@@ -374,7 +374,7 @@ func writeQueue(w io.Writer, format cli.Format, title string, q *logv1.Queue) er
 			{Name: "Dead Now", Value: fmt.Sprint(s.Jobs.Dead)},
 		}
 		settings = []cli.Fact{
-			{Name: "Backoff", Value: cmp.Or(cli.AgeText(s.Backoff), "none")},
+			{Name: "Backoff", Value: cmp.Or(cli.AgeText(s.Backoff), "default")},
 			{Name: "Max Backoff", Value: cli.AgeText(s.MaxBackoff)},
 			{Name: "Dead Age", Value: cli.AgeText(s.DeadAge)},
 		}
@@ -427,6 +427,6 @@ func warnOfLoss(env cli.Env, queues ...*logv1.Queue) {
 	if len(losers) > 1 {
 		others = fmt.Sprintf(" (%d queues have lost jobs)", len(losers))
 	}
-	warnf(env)("retention, a trim or an erasure has deleted %d of the jobs of queue %s of topic %s before they were finished%s. "+
+	warnf(env)("retention, a trim, an erasure or the deletion of a key has ended %d of the jobs of queue %s of topic %s before they were finished%s. "+
 		"If that was not intended, add workers or keep records longer: see 'logd topic set -retain-age' and the nodes' setting retain", q.GetSkipped(), q.GetName(), q.GetTopic(), others)
 }

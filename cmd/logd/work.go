@@ -46,7 +46,7 @@ work -topic orders -queue thumbnails -max-time 5m -give-up-code 65 -- python3 re
 			topic := topicFlag(fs, "`topic` of the queue")
 			fs.StringVar(&o.Queue.Name, "queue", "", "`name` of the queue. A new one begins at the topic's lowest offset")
 			fs.IntVar(&o.Jobs, "j", 1, "`number` of commands that run at a time. Default: 1")
-			syntax.DurationVar(fs, &o.Backoff, "backoff", 0, "`duration` from a record's first failure to its next attempt. It doubles, up to 10m.\nDefault: the queue's backoff, or 1s if it has none")
+			syntax.DurationVar(fs, &o.Backoff, "backoff", 0, "`duration` from a record's first failure to its next attempt. It doubles, up to 10m.\nDefault: the queue's backoff")
 			fs.Func("give-up-code", "exit `code` that means \"do not retry\": the record becomes a dead letter at once. May be repeated", func(s string) error {
 				code, err := strconv.ParseUint(s, 10, 8)
 				if err != nil || code == 0 {

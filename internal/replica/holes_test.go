@@ -176,7 +176,7 @@ func TestCompactedJobsReleaseTheirKeys(t *testing.T) {
 		s.receive(12, 13, 14)
 		q, _ := s.stateOf(s.queue)
 		require.Equal(t, jobs.Counts{jobs.Leased: 4}, q.Jobs.Summary().Counts)
-		require.Equal(t, []uint64{0, 1}, []uint64{q.Skipped, q.Dead})
+		require.Equal(t, []uint64{4, 1}, []uint64{q.Skipped, q.Dead}, "the dead and the finished job are not lost")
 	})
 }
 
@@ -197,7 +197,7 @@ func TestPinnedJobsAndFloorsAmongHoles(t *testing.T) {
 		s.ack(dispatch.Done, s.receive(1, 5)...)
 		q, lag := s.stateOf(s.queue)
 		require.Zero(t, lag)
-		require.Zero(t, q.Skipped)
+		require.EqualValues(t, 3, q.Skipped, "the key a had a retry and two fresh jobs")
 	})
 }
 

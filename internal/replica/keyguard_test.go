@@ -13,7 +13,6 @@ import (
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/jobs"
 	"github.com/logd-io/logd/internal/replica/state/machine"
-	"github.com/logd-io/logd/internal/replica/state/manifest"
 	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/pkg/apierr"
 )
@@ -241,123 +240,116 @@ func (c keyedJobs) kill() {
 	require.NoError(c.t, err)
 }
 
-func (c keyedJobs) forgetDead() {
-	r := c.leader().r
-	_, err := r.Consumers().ForgetDead(c.t.Context(), r.Topics().Consumers.QueuesOf("docs")[0], 100)
-	require.NoError(c.t, err)
+// redriveOf returns the batch with which a client of v0.5.0 sends back the letter at an offset, whose key is "a".
+func (c keyedJobs) redriveOf(letter record.Offset) replica.Batch {
+	return c.copyOf(letter, string(record.AppendHeader([]byte(keyedRecord("a", "v1")), record.HeaderOnlyQueue, "docs/q")))
 }
 
-// redriveOf returns the batch with which a client sends back the letter at an offset, whose key is "a".
-func (c keyedJobs) redriveOf(letter record.Offset) replica.Batch {
+// copyOf returns a batch that appends a record to "docs", and moves the redrive cursor past a letter.
+func (c keyedJobs) copyOf(letter record.Offset, rec string) replica.Batch {
 	name := record.Consumer{Topic: "docs.dead", Name: record.RedriveCursor("q")}
 	cursor, err := c.leader().r.Consumers().Change(c.t.Context(), dispatch.Caller{}, name, dispatch.Change{Op: entry.Ensure})
 	require.NoError(c.t, err)
-	rec := record.AppendHeader([]byte(keyedRecord("a", "v1")), record.HeaderOnlyQueue, "docs/q")
-	part := record.Part{Topic: "docs", Count: 1, Records: replica.Framed(string(rec))}
+	part := record.Part{Topic: "docs", Count: 1, Records: replica.Framed(rec)}
 	return groupWith(record.Mark{Consumer: name, Epoch: cursor.Epoch, Offset: letter + 1}, part)
 }
 
-func (c keyedJobs) trim(topic string) {
-	require.NoError(c.t, c.leader().r.TrimTopic(c.t.Context(), topic, 0, c.topic(topic).Next))
+func (c keyedJobs) changeQueue(change dispatch.Change) {
+	_, err := c.leader().r.Consumers().Change(c.t.Context(), dispatch.Caller{}, queueIn("docs"), change)
+	require.NoError(c.t, err)
 }
 
-func requireLeftOut(t *testing.T, why string, got replica.PartResult) {
-	t.Helper()
-	var leftOut apierr.AlreadyDone
-	require.ErrorAs(t, got.Err, &leftOut)
-	require.Contains(t, leftOut.Why, why)
-}
-
-func TestARedriveUndoesNoChangeOfItsKey(t *testing.T) {
+// Q6
+func TestTheAppendOfALetterRedrivesItsJobInPlace(t *testing.T) {
 	t.Parallel()
-	const deleted, replaced, inDoubt = "was deleted", "newer value", "may have been deleted"
-	for name, x := range map[string]struct {
-		change func(c keyedJobs)
-		why    string // "": the letter is appended
-	}{
-		"unchanged":             {func(c keyedJobs) { c.put("docs", "b", "") }, ""},
-		"trimmed":               {func(c keyedJobs) { c.trim("docs") }, ""},
-		"deleted":               {func(c keyedJobs) { c.put("docs", "a", "") }, deleted},
-		"deleted elsewhere":     {func(c keyedJobs) { c.put("docs:1", "a", "") }, deleted},
-		"replaced":              {func(c keyedJobs) { c.put("docs", "a", "v2") }, replaced},
-		"replaced elsewhere":    {func(c keyedJobs) { c.put("docs:1", "a", "v2") }, replaced},
-		"deleted and rewritten": {func(c keyedJobs) { c.put("docs", "a", ""); c.put("docs", "a", "v2") }, deleted},
-		"tombstone trimmed":     {func(c keyedJobs) { c.put("docs", "a", ""); c.trim("docs") }, inDoubt},
-		"trimmed elsewhere":     {func(c keyedJobs) { c.put("docs:1", "a", ""); c.trim("docs:1") }, inDoubt},
-		"tombstone expired": {func(c keyedJobs) {
-			c.put("docs", "a", "")
-			c.compactNow("")
-			c.eventually(func() bool { return len(c.leader().storedOffsets("docs")) == 0 }, "no tombstone")
-		}, deleted},
-		"erased": {func(c keyedJobs) {
-			_, err := c.leader().r.Erase(c.t.Context(), "docs", manifest.Erase{Ranges: []manifest.Range{{From: 0, To: 1}}})
-			require.NoError(c.t, err)
-		}, "erased"},
+	for name, batch := range map[string]func(keyedJobs) replica.Batch{
+		"by a client of v0.5.0": func(c keyedJobs) replica.Batch { return c.redriveOf(0) },
+		"without a header":      func(c keyedJobs) replica.Batch { return c.copyOf(0, keyedRecord("a", "v1")) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			withKeyedJobs(t, record.TopicConfig{Partitions: 2, TombstoneAge: time.Second}, func(t *testing.T, c keyedJobs) {
+			withKeyedJobs(t, record.TopicConfig{}, func(t *testing.T, c keyedJobs) {
 				c.put("docs", "a", "v1")
 				c.kill()
-				c.forgetDead()
-				x.change(c)
-				next := c.topic("docs").Next
-				got := c.commit(c.redriveOf(0))[0]
-				if x.why == "" {
-					require.Equal(t, replica.PartResult{Offset: next}, got)
-					return
-				}
-				require.Equal(t, next, c.topic("docs").Next)
-				insisting := c.redriveOf(0)
-				rec, _, _ := record.Cut(insisting.Parts[0].Records)
-				insisting.Parts[0].Records = replica.Framed(string(record.AppendHeader(rec, record.HeaderDeadInDoubt, "true")))
-				if x.why != inDoubt {
-					requireLeftOut(t, x.why, got)
-					requireLeftOut(t, x.why, c.commit(insisting)[0])
-					return
-				}
-				require.ErrorAs(t, got.Err, new(*record.InvalidError), "a client would pass the letter after ALREADY_DONE")
-				require.ErrorContains(t, got.Err, inDoubt)
-				require.Equal(t, replica.PartResult{Offset: next}, c.commit(insisting)[0])
+				require.Equal(t, []replica.PartResult{{Offset: 0}}, c.commit(batch(c)), "the redrive has appended")
+				require.Equal(t, jobs.Scheduled, c.stateOf("docs", 0))
+				requireAlreadyDone(t, c.commit(batch(c))[0].Err)
+				require.EqualValues(t, 1, c.topic("docs").Next)
 			})
 		})
 	}
 }
 
-func TestARedriveNoticesADeletionInFlight(t *testing.T) {
+func TestALetterWithoutADeadJobIsLeftOut(t *testing.T) {
 	t.Parallel()
-	for _, sharesEntry := range []bool{false, true} {
-		withKeyedJobs(t, record.TopicConfig{}, func(t *testing.T, c keyedJobs) {
+	for name, x := range map[string]struct {
+		change    func(keyedJobs)
+		hasReason bool
+	}{
+		"cancelled": {func(c keyedJobs) {
+			_, err := c.leader().r.Consumers().Cancel(c.t.Context(), queueIn("docs"), []record.Offset{0})
+			require.NoError(c.t, err)
+		}, false},
+		"forgotten":     {func(c keyedJobs) { c.changeQueue(dispatch.Change{Op: entry.Rewind, Offset: new(record.Offset(1))}) }, true},
+		"queue deleted": {func(c keyedJobs) { c.changeQueue(dispatch.Change{Op: entry.Remove}) }, true},
+		"of an earlier topic": {func(c keyedJobs) {
+			require.NoError(c.t, c.leader().r.DeleteTopic(c.t.Context(), "docs", 0))
+			c.create("docs", record.TopicConfig{Keys: record.KeysHistory})
+			c.ensureQueue("docs", "q", time.Hour)
 			c.put("docs", "a", "v1")
 			c.kill()
-			c.forgetDead()
-			requireLeftOut(t, "was deleted", c.behind(writeIn("docs", "a", ""), sharesEntry, c.redriveOf(0))[0])
+		}, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withKeyedJobs(t, record.TopicConfig{}, func(t *testing.T, c keyedJobs) {
+				c.put("docs", "a", "v1")
+				c.kill()
+				x.change(c)
+				var leftOut apierr.AlreadyDone
+				require.ErrorAs(t, c.commit(c.redriveOf(0))[0].Err, &leftOut)
+				require.Equal(t, x.hasReason, leftOut.Why != "")
+				require.EqualValues(t, 1, c.topic("docs").Next)
+			})
 		})
 	}
 }
 
-func TestARedrivenCopyIsNoNewerValue(t *testing.T) {
-	t.Parallel()
-	withKeyedJobs(t, record.TopicConfig{}, func(t *testing.T, c keyedJobs) {
-		for range 2 {
-			c.put("docs", "a", "v1")
-			c.kill()
-		}
-		c.forgetDead()
-		c.trim("docs")
-		require.Equal(t, []replica.PartResult{{Offset: 2}}, c.commit(c.redriveOf(0)))
-		require.Equal(t, []replica.PartResult{{Offset: 3}}, c.commit(c.redriveOf(1)))
-	})
-}
-
-func TestAListedJobOfAReplacedKeyIsRedrivenInPlace(t *testing.T) {
+func TestAMendedLetterIsANewRecord(t *testing.T) {
 	t.Parallel()
 	withKeyedJobs(t, record.TopicConfig{}, func(t *testing.T, c keyedJobs) {
 		c.put("docs", "a", "v1")
 		c.kill()
-		c.put("docs", "a", "v2")
-		require.Equal(t, []replica.PartResult{{Offset: 0}}, c.commit(c.redriveOf(0)))
-		require.Equal(t, jobs.Scheduled, c.stateOf("docs", 0))
-		require.EqualValues(t, 2, c.topic("docs").Next)
-		requireAlreadyDone(t, c.commit(c.redriveOf(0))[0].Err)
+		require.Equal(t, []replica.PartResult{{Offset: 1}}, c.commit(c.copyOf(0, keyedRecord("a", "mended"))))
+		require.Equal(t, jobs.Finished, c.stateOf("docs", 0))
 	})
+}
+
+func TestFinishingAJobSparesThatOfAnotherQueue(t *testing.T) {
+	t.Parallel()
+	ownVersion := &record.KeyCondition{Expect: record.ExpectOffset}
+	output := keyedPart("out", "x", "result", nil)
+	for name, x := range map[string]struct {
+		parts   []record.Part
+		state   jobs.State
+		outputs record.Offset
+	}{
+		"alone":            {[]record.Part{keyedPart("docs", "a", "", nil)}, jobs.Finished, 0},
+		"with an output":   {[]record.Part{output, keyedPart("docs", "a", "", nil)}, jobs.Finished, 1},
+		"with a condition": {[]record.Part{keyedPart("docs", "a", "", ownVersion)}, jobs.Finished, 0},
+		"with both":        {[]record.Part{output, keyedPart("docs", "a", "", ownVersion)}, jobs.Leased, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withKeyedJobs(t, record.TopicConfig{}, func(t *testing.T, c keyedJobs) {
+				c.create("out", record.TopicConfig{})
+				c.ensureQueue("docs", "second", time.Hour)
+				c.put("docs", "a", "v1")
+				for _, got := range c.commit(groupWith(c.lease("docs"), x.parts...)) {
+					require.ErrorAs(t, got.Err, new(*record.InvalidError))
+					require.ErrorContains(t, got.Err, "-unique")
+				}
+				require.Equal(t, x.state, c.stateOf("docs", 0))
+				require.Equal(t, x.outputs, c.topic("out").Next)
+				c.requireDeletions(false, "docs")
+			})
+		})
+	}
 }

@@ -8,8 +8,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/replica"
-	"github.com/logd-io/logd/internal/replica/leader/dispatch"
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/pkg/apierr"
 )
@@ -31,23 +29,6 @@ func TestAConditionNoticesAWriteInFlightInAnotherPartition(t *testing.T) {
 			require.Equal(t, apierr.KeyConflict{
 				Topic: "docs", TopicID: c.topic(record.RowName("docs", other)).ID, Key: "a", Exists: true, HasPartition: true, Partition: uint32(other),
 			}, conflict)
-		})
-	}
-}
-
-// A dead job has freed its key, so its dead letter must not replace the job that has taken the key since.
-func TestARedriveNoticesAUniqueJobInFlight(t *testing.T) {
-	t.Parallel()
-	for _, sharesEntry := range []bool{false, true} {
-		withKeyedJobs(t, record.TopicConfig{}, func(t *testing.T, c keyedJobs) {
-			change := dispatch.Change{Op: entry.Configure, QueueConfig: record.QueueConfig{Unique: true}, Fields: record.SetsUnique}
-			_, err := c.leader().r.Consumers().Change(t.Context(), dispatch.Caller{}, queueIn("docs"), change)
-			require.NoError(t, err)
-			c.put("docs", "a", "v1")
-			c.kill()
-			c.forgetDead()
-			requireLeftOut(t, "newer value", c.behind(uniqueJob(), sharesEntry, c.redriveOf(0))[0])
-			require.Equal(t, record.Offset(2), c.topic("docs").Next)
 		})
 	}
 }

@@ -22,7 +22,8 @@ type Queue struct {
 }
 
 // Queue returns the queue with that name. It makes no call: the first Receive creates the queue at the
-// topic's lowest offset, unless the nodes' setting queues.create forbids that. The topic must come from [Client.Topic].
+// topic's lowest offset, unless the queue was deleted or the nodes' setting queues.create forbids that.
+// The topic must come from [Client.Topic].
 func (t *Topic) Queue(name string) *Queue { return &Queue{t.client, t.name, name} }
 
 // ReceiveOptions are the options of [Queue.Receive].

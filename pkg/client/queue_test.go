@@ -43,26 +43,6 @@ func TestAcknowledgementsCarryTheirActions(t *testing.T) {
 	})
 }
 
-func TestRedriveSkipsAlreadySentAndNewerLetters(t *testing.T) {
-	withFixture(t, func(s *fixture) {
-		name := strings.Repeat("q", 128)
-		letter := func(offset uint64) *logv1.ConsumeResponse {
-			return &logv1.ConsumeResponse{Done: "d", Record: &logv1.Record{Offset: offset, Headers: []*logv1.Header{{Key: "logd-dead-queue", Value: []byte(name)}}}}
-		}
-		go func() {
-			for _, reply := range []any{
-				&logv1.ListQueuesResponse{Queues: []*logv1.Queue{{}}}, &logv1.ListTopicsResponse{Topics: []*logv1.Topic{{Name: "t.dead", Next: 2}}},
-				letter(0), errUnavailable, apierr.AlreadyDone{}, errUnavailable, letter(1), &logv1.ProduceBatchResponse{Offsets: []uint64{9}}, letter(2),
-			} {
-				s.respond(reply)
-			}
-		}()
-		sent, err := s.client.Topic("t").Queue(name).Redrive(s.ctx, 0)
-		require.NoError(s, err)
-		require.EqualValues(s, 1, sent)
-	})
-}
-
 func TestLongDelaysAndTimesAreNotCut(t *testing.T) {
 	withFixture(t, func(s *fixture) {
 		const year = 365 * 24 * time.Hour

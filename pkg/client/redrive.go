@@ -1,168 +1,106 @@
 package client
 
 import (
+	"cmp"
 	"context"
-	"fmt"
-	"math"
 	"slices"
-	"strings"
 
-	"google.golang.org/protobuf/proto"
-
-	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
-// Redrive appends the queue's dead letters to its topic again, oldest first. It returns how many it has sent, even if
-// it fails. It sends at most limit letters. A limit of 0 means all that exist when Redrive begins. The other queues of
-// the topic skip these records; cursors and plain readers see them. Redrive also sends the letters of a deleted queue
-// or topic of the same name, until <topic>.dead is deleted.
-//
-// The cursor redrive.<queue> of the topic <topic>.dead keeps the progress, so each letter goes back exactly
-// once, even if calls are interrupted or overlap. Redrive retries after transient errors until ctx ends.
-//
-// In a topic with keys, the cluster appends no letter whose key was deleted or written since. It redrives such a job in place if
-// the queue still lists it, and otherwise leaves the letter out. [RedriveOptions.LeftOut] reports those. If the cluster cannot
-// tell whether a key was deleted, Redrive fails at that letter; [RedriveOptions.InDoubt] gets past it.
-// It also fails if a letter to append exceeds the limit of a record, as that of a Kafka client can. The error names the offset.
-//
-// Prefer [Queue.RedriveDead], which appends nothing for a job that the queue still lists.
-func (q *Queue) Redrive(ctx context.Context, limit uint64) (sent uint64, _ error) {
-	return q.RedriveWithProgress(ctx, limit, func(uint64) {})
+// RedriveOptions are the options of [Queue.RedriveDead].
+type RedriveOptions struct {
+	// Limit is the most jobs to redrive, of those that died first. It needs the permission to list jobs. 0 means all.
+	Limit uint64
 }
 
-// RedriveWithProgress is Redrive, but calls progress after each dead letter with the number sent so far.
-func (q *Queue) RedriveWithProgress(ctx context.Context, limit uint64, progress func(sent uint64)) (sent uint64, _ error) {
-	total, err := q.redriveEach(ctx, RedriveOptions{Limit: limit, Progress: progress}, func(q *Queue, ctx context.Context, opt RedriveOptions) (Redriven, error) {
-		n, err := q.appendLetters(ctx, opt.Limit, opt.Progress)
-		return Redriven{Appended: n}, err
-	})
-	return total.Appended, err
+// Redriven counts the jobs that [Queue.RedriveDead] has run again.
+type Redriven struct{ InPlace uint64 }
+
+// Total returns the number of jobs.
+func (r Redriven) Total() uint64 { return r.InPlace }
+
+// RedriveDead runs the queue's dead jobs again, in all partitions and with all their attempts. They keep their offsets, and
+// nothing is appended, so no other reader sees them again. It needs the same permission as [Queue.Delete].
+//
+// RedriveDead returns the number of jobs, even if it fails. It retries after transient errors until ctx ends.
+func (q *Queue) RedriveDead(ctx context.Context, opt RedriveOptions) (Redriven, error) {
+	n, err := q.Redrive(ctx, opt.Limit)
+	return Redriven{InPlace: n}, err
 }
 
-func (q *Queue) appendLetters(ctx context.Context, limit uint64, progress func(sent uint64)) (sent uint64, _ error) {
-	if _, err := retry(ctx, apierr.CanRetryIdempotent, q.describeOne); err != nil {
+// Redrive is [Queue.RedriveDead] with that limit.
+func (q *Queue) Redrive(ctx context.Context, limit uint64) (count uint64, _ error) {
+	if limit == 0 {
+		info, err := retry(ctx, apierr.CanRetryIdempotent, q.Describe)
+		if err != nil {
+			return 0, err
+		}
+		return q.sendRedrive(ctx, &logv1.RedriveJobsRequest{AllDead: true}, info.GetJobs().GetDead())
+	}
+	dead, err := retry(ctx, apierr.CanRetryIdempotent, q.deadJobLister())
+	if err != nil {
 		return 0, err
 	}
-	dead := q.client.Topic(q.topic + record.DeadSuffix)
-	letters, err := retry(ctx, apierr.CanRetryIdempotent, q.describeLetters)
-	if err != nil || letters.GetLowest() == letters.GetNext() {
-		return 0, err
+	offsets := make(map[Queue][]uint64) // by partition
+	for _, j := range dead[:min(limit, uint64(len(dead)))] {
+		offsets[j.queue] = append(offsets[j.queue], j.offset)
 	}
-	cursor := dead.Cursor(record.RedriveCursor(q.name))
-	done := ""
-	for limit == 0 || sent < limit {
-		res, err := nextLetter(ctx, cursor, done)
-		if err != nil {
-			return sent, err
-		}
-		letter := res.GetRecord()
-		// Jobs that die again add letters, so a redrive without this end could go on forever.
-		if letter == nil || letter.GetOffset() >= letters.GetNext() {
-			break
-		}
-		done = res.GetDone()
-		if !q.hasGivenUp(letter) {
-			continue
-		}
-		ok, err := q.appendAgain(ctx, res, RedriveOptions{})
-		if err != nil {
-			return sent, err
-		}
-		if ok {
-			sent++
-			progress(sent)
+	for partition, all := range offsets {
+		for chunk := range slices.Chunk(all, maxJobsPerCall) {
+			n, err := partition.sendRedrive(ctx, &logv1.RedriveJobsRequest{Offsets: chunk}, uint64(len(chunk)))
+			count += n
+			if err != nil {
+				return count, err
+			}
 		}
 	}
-	return sent, nil
+	return count, nil
 }
 
-// appendAgain appends a dead letter to the queue's topic, and commits the redrive cursor in the same batch. It returns
-// false if another call has passed the letter, or if it is settled, erased or left out.
-func (q *Queue) appendAgain(ctx context.Context, res *logv1.ConsumeResponse, opt RedriveOptions) (bool, error) {
-	letter := res.GetRecord()
-	rec := q.originalRecord(letter)
-	err := q.appendOriginal(ctx, res.GetDone(), rec)
-	if isInDoubt(err) && opt.InDoubt == SendInDoubt {
-		rec.Headers = append(rec.Headers, &logv1.Header{Key: record.HeaderDeadInDoubt, Value: []byte("true")})
-		err = q.appendOriginal(ctx, res.GetDone(), rec)
-	}
-	info, _ := apierr.From(err)
-	var why string // the letter is left out
-	switch {
-	case err == nil:
-		return true, nil
-	case info.Reason == apierr.ReasonAlreadyDone:
-		why = info.Metadata[apierr.KeyWhy]
-	case isInDoubt(err) && opt.InDoubt == SkipInDoubt:
-		why = "its key may have been deleted"
-	default:
-		return false, fmt.Errorf("cursor %s of topic %s stopped at offset %d (rewinding it to %d leaves this letter out): %w",
-			record.RedriveCursor(q.name), q.topic+record.DeadSuffix, letter.GetOffset(), letter.GetOffset()+1, err)
-	}
-	if why != "" && opt.LeftOut != nil {
-		opt.LeftOut(LeftOutLetter{Topic: q.topic + record.DeadSuffix, Offset: letter.GetOffset(), Why: why})
-	}
-	return false, nil
-}
-
-// appendOriginal appends the record of a dead letter with the token of the redrive cursor. A record that is too large fails
-// only if the cluster would have appended it.
-func (q *Queue) appendOriginal(ctx context.Context, done string, rec *logv1.Record) error {
-	err := checkNotLarge(rec)
-	if err == nil {
-		_, err = q.client.ProduceDone(ctx, "", done, q.client.Topic(q.topic).Part(rec))
-	}
-	if info, _ := apierr.From(err); info.Metadata[apierr.KeyTooLarge] == "" {
-		return err
-	}
-	if verdict := q.offerWithoutValue(ctx, done, rec); apierr.ReasonOf(verdict) != apierr.ReasonConflict {
-		return verdict
-	}
-	return err
-}
-
-// checkNotLarge refuses a large record, since gRPC would refuse its message without a word about the cause.
-func checkNotLarge(rec *logv1.Record) error {
-	if size := proto.Size(rec); record.IsLarge(size) {
-		return apierr.Invalid{Field: "record", IsTooLarge: true, Why: fmt.Sprintf("the record has %d bytes, the limit is %d for all but Kafka's "+
-			"clients; redrive such a job in place while the queue lists it as dead, or send it again with a Kafka client", size, record.MaxBytes)}
-	}
-	return nil
-}
-
-// offerWithoutValue gets the cluster's verdict on a dead letter, and appends nothing. Only the cluster knows whether the
-// letter is settled or its key has changed, and it tells that only in response to an append. So this append expects an offset
-// that no topic reaches. The cluster checks that last, so CONFLICT means that it would have appended the letter.
-func (q *Queue) offerWithoutValue(ctx context.Context, done string, rec *logv1.Record) error {
-	part := q.client.Topic(q.topic).Part(&logv1.Record{Key: rec.GetKey(), Headers: rec.GetHeaders()})
-	part.ExpectedOffset = new(uint64(math.MaxInt64))
-	_, err := q.client.ProduceDone(ctx, "", done, part)
-	return err
-}
-
-// isInDoubt reports whether the leader has refused a dead letter because its key may have been deleted.
-func isInDoubt(err error) bool {
-	info, _ := apierr.From(err)
-	return info.Reason == apierr.ReasonInvalid && info.Metadata[apierr.KeyField] == record.HeaderDeadInDoubt
-}
-
-// hasGivenUp reports whether the dead letter is from q. All queues of a topic share one dead-letter topic.
-func (q *Queue) hasGivenUp(letter *logv1.Record) bool {
-	return slices.ContainsFunc(letter.GetHeaders(), func(h *logv1.Header) bool {
-		return h.GetKey() == record.HeaderDeadQueue && string(h.GetValue()) == q.name
+// sendRedrive retries a request for so many dead jobs, and returns how many it has redriven.
+func (q *Queue) sendRedrive(ctx context.Context, req *logv1.RedriveJobsRequest, dead uint64) (uint64, error) {
+	req.Topic = q.topic
+	req.Queue = q.name
+	calls := 0
+	res, err := retry(ctx, apierr.CanRetryIdempotent, func(ctx context.Context) (*logv1.ChangeJobsResponse, error) {
+		calls++
+		return q.client.jobs.Redrive(ctx, req)
 	})
+	if err == nil && calls > 1 { // the last call does not count the jobs of one whose response was lost
+		return max(res.GetCount(), dead), nil
+	}
+	return res.GetCount(), err
 }
 
-// originalRecord returns the original record of a dead letter, addressed to q.
-func (q *Queue) originalRecord(letter *logv1.Record) *logv1.Record {
-	headers := slices.DeleteFunc(slices.Clone(letter.GetHeaders()), func(h *logv1.Header) bool {
-		return strings.HasPrefix(h.GetKey(), record.HeaderDeadPrefix)
-	})
-	headers = append(headers, &logv1.Header{Key: record.HeaderOnlyQueue, Value: []byte(record.BaseTopic(q.topic) + "/" + q.name)})
-	return &logv1.Record{
-		Value: letter.GetValue(), NullValue: letter.GetNullValue(), Key: letter.GetKey(), EmptyKey: letter.GetEmptyKey(),
-		Timestamp: letter.GetTimestamp(), Headers: headers,
+// deadJob is what a redrive keeps of a listed job.
+type deadJob struct {
+	queue          Queue // of its partition
+	offset, letter uint64
+	diedAt         int64
+}
+
+// deadJobLister returns a call that lists the dead jobs in the order of their deaths. After a failure, it goes on where it was.
+func (q *Queue) deadJobLister() func(context.Context) ([]deadJob, error) {
+	var dead []deadJob
+	filter := JobFilter{State: logv1.JobState_JOB_STATE_DEAD}
+	return func(ctx context.Context) ([]deadJob, error) {
+		for j, err := range q.Jobs(ctx, filter) {
+			if err != nil {
+				return nil, err
+			}
+			filter.From = j.GetOffset() + 1
+			filter.FromPartition = new(j.GetPartition())
+			partition := q
+			if j.Partition != nil {
+				partition = q.Partition(j.GetPartition())
+			}
+			dead = append(dead, deadJob{*partition, j.GetOffset(), j.GetDeadLetter(), j.GetTime()})
+		}
+		slices.SortFunc(dead, func(a, b deadJob) int {
+			return cmp.Or(cmp.Compare(a.diedAt, b.diedAt), cmp.Compare(a.letter, b.letter))
+		})
+		return dead, nil
 	}
 }

@@ -57,51 +57,27 @@ func TestOldJobsLeaveTheirKeysAlone(t *testing.T) {
 		queue := topic.Queue("q")
 		_, err := queue.GiveUp(ctx, "bad", receipt)
 		require.NoError(t, err)
-		_, err = queue.Rewind(ctx, 1) // the queue forgets the dead job
+		_, err = topic.Key("doc").Append(ctx, "", &logv1.Record{Value: []byte("v2")})
 		require.NoError(t, err)
-		_, err = topic.Key("doc").Delete(ctx, "")
+		sent, err := queue.RedriveDead(ctx, client.RedriveOptions{})
 		require.NoError(t, err)
-		var leftOut []client.LeftOutLetter
-		for range 2 {
-			sent, err := queue.RedriveDead(ctx, client.RedriveOptions{LeftOut: func(l client.LeftOutLetter) { leftOut = append(leftOut, l) }})
-			require.NoError(t, err)
-			require.Zero(t, sent)
-		}
-		require.Equal(t, []client.LeftOutLetter{{Topic: "customers.dead", Offset: 0, Why: "its key was deleted"}}, leftOut)
-		_, err = topic.Key("doc").IfAbsent().Append(ctx, "", &logv1.Record{})
+		require.EqualValues(t, 1, sent.Total())
+		found, err := topic.Key("doc").Find(ctx)
 		require.NoError(t, err)
+		require.Equal(t, "v2", string(found.GetRecord().GetValue()))
 	})
 
-	for policy, want := range map[client.DoubtPolicy]client.Redriven{client.SendInDoubt: {Appended: 1}, client.SkipInDoubt: {}} {
-		t.Run("in doubt, "+string(policy), func(t *testing.T) {
-			topic, receipt := start(t, "doubt-"+string(policy))
-			queue := topic.Queue("q")
-			_, err := queue.GiveUp(ctx, "bad", receipt)
-			require.NoError(t, err)
-			_, err = queue.Rewind(ctx, 1)
-			require.NoError(t, err)
-			_, err = topic.Key("other").Delete(ctx, "")
-			require.NoError(t, err)
-			_, err = topic.Trim(ctx, 2) // nothing shows any more whose tombstone it was
-			require.NoError(t, err)
-			for range 2 {
-				_, err = queue.RedriveDead(ctx, client.RedriveOptions{})
-				require.ErrorContains(t, err, "-in-doubt send", "the refusal does not pass the letter")
-			}
-
-			var leftOut uint64
-			opt := client.RedriveOptions{InDoubt: policy, LeftOut: func(client.LeftOutLetter) { leftOut++ }}
-			sent, err := queue.RedriveDead(ctx, opt)
-			require.NoError(t, err)
-			require.Equal(t, want, sent)
-			require.Equal(t, 1-want.Appended, leftOut)
-			jobs, err := queue.Receive(ctx, client.ReceiveOptions{})
-			require.NoError(t, err)
-			require.Len(t, jobs, int(want.Appended))
-
-			sent, err = queue.RedriveDead(ctx, client.RedriveOptions{})
-			require.NoError(t, err)
-			require.Zero(t, sent)
-		})
-	}
+	t.Run("with another queue", func(t *testing.T) {
+		topic, receipt := start(t, "signups")
+		_, err := topic.Queue("crm").Ensure(ctx, nil)
+		require.NoError(t, err)
+		_, err = c.AppendKeysDone(ctx, "", receipt, topic.Key("doc").DeletePart())
+		require.Equal(t, apierr.ReasonInvalid, apierr.ReasonOf(err))
+		require.ErrorContains(t, err, `queue "crm"`)
+		job, err := topic.Queue("q").Job(ctx, 0)
+		require.NoError(t, err)
+		require.Equal(t, logv1.JobState_JOB_STATE_FINISHED, job.GetState())
+		_, err = topic.Key("doc").Find(ctx)
+		require.NoError(t, err)
+	})
 }

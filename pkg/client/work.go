@@ -12,7 +12,6 @@ import (
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc/status"
 
-	"github.com/logd-io/logd/internal/base/defaults"
 	"github.com/logd-io/logd/internal/base/wait"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -35,7 +34,7 @@ type WorkOptions struct {
 	// Workers is how many records are handled at a time. 0 means 1. Workers beyond the queue's max_in_flight stay idle.
 	Workers int
 	// Backoff is the delay after a record's first failure. It doubles with each further one, up to MaxBackoff. 0 means the
-	// queue's backoff, or 1 second if the queue has none. With too short a delay, a brief outage uses up a record's attempts.
+	// queue's backoff, which by default spreads a record's attempts over an hour.
 	Backoff time.Duration
 	// MaxBackoff is the longest delay, at most 12 hours. 0 means 10 minutes, or Backoff if that is longer. It does not
 	// limit the queue's backoff.
@@ -48,11 +47,10 @@ type WorkOptions struct {
 	OnError func(error)
 }
 
-// delay returns the time from a failed attempt to the next.
+// delay returns the time from a failed attempt to the next. It needs Backoff.
 func (o *WorkOptions) delay(attempt uint32) time.Duration {
-	d := cmp.Or(o.Backoff, defaults.WorkBackoff)
-	limit := min(cmp.Or(o.MaxBackoff, max(d, 10*time.Minute)), maxAckDelay)
-	return wait.Doubled(d, int(attempt)-1, limit)
+	limit := min(cmp.Or(o.MaxBackoff, max(o.Backoff, 10*time.Minute)), maxAckDelay)
+	return wait.Doubled(o.Backoff, int(attempt)-1, limit)
 }
 
 // Work calls fn for the records of the queue, and extends the lease of each while fn runs. If fn returns
@@ -182,7 +180,7 @@ func (p *pool) receive(ctx context.Context, opt ReceiveOptions) ([]*logv1.Delive
 		p.exists.Store(true)
 	}
 	if err != nil && ctx.Err() == nil {
-		p.stop() // before another worker takes the polling token, since its Receive would recreate a deleted queue
+		p.stop() // before another worker takes the polling token, since its Receive could create the queue in a new topic of that name
 		return nil, err
 	}
 	return got, nil

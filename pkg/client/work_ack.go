@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 )
@@ -43,7 +44,7 @@ func (p *pool) finish(ctx context.Context, o outcome) (next *logv1.Delivery, err
 	if i == 0 {
 		b.next, err = p.sendBatch(ctx, b, o)
 		if err != nil {
-			p.stop() // before the others call Receive, which would recreate a deleted queue
+			p.stop() // before the others call Receive, which could create the queue in a new topic of that name
 		}
 		close(b.done)
 	}
@@ -113,12 +114,11 @@ func (p *pool) fail(ctx context.Context, o outcome) error {
 
 func (p *pool) retry(ctx context.Context, o outcome) error {
 	q := p.queue
-	delay := longMillis(p.opt.delay(o.attempt))
 	req := &logv1.RetryRequest{Topic: q.topic, Queue: q.name, Receipts: []string{o.receipt}, Reason: cutReason(o.err.Error())}
 	if p.opt.Backoff != 0 {
-		req.DelayMs = &delay
-	} else {
-		req.DefaultDelayMs = delay
+		req.DelayMs = new(longMillis(p.opt.delay(o.attempt)))
+	} else { // a leader of v0.5.0 would otherwise retry at once
+		req.DefaultDelayMs = longMillis(record.QueueConfig{}.RetryDelay(int(o.attempt)))
 	}
 	return p.report(ctx, o, func(ctx context.Context) (*logv1.AckResponse, error) { return q.client.jobs.Retry(ctx, req) })
 }

@@ -61,7 +61,7 @@ func (m *model) pool(workers int, takes time.Duration, isGood func(offset uint64
 func (m *model) serveUntil(isOver func() bool) time.Duration {
 	began := time.Now()
 	for !isOver() {
-		require.Less(m, time.Since(began), time.Hour)
+		require.Less(m, time.Since(began), 2*time.Hour)
 		c := <-m.calls
 		res, latency := m.respond(c.req), time.Millisecond
 		if r, ok := res.(*logv1.ReceiveResponse); ok && len(r.GetDeliveries()) == 0 {

@@ -50,7 +50,6 @@ func (w *world) cancelKey(t *topic, q *queue, key string) {
 		return err
 	}, func() {
 		for _, j := range q.withKey(key) {
-			w.settle(q, j)
 			j.order(keyCancelled)
 		}
 	})
@@ -108,7 +107,7 @@ func (w *world) noteMove(t *topic, q *queue, j *job, due time.Time) {
 	if age := t.config.RetainAge; age > 0 && !t.config.KeepUnfinished && due.Sub(j.record.appendedAt) > age+time.Second {
 		w.violation("not refused", "the due time %v is too late for %s", due, describeJob(t, q, j))
 	}
-	w.reopen(q, j, due)
+	j.reopen(due)
 	j.priority = 0 // a job has a due time or a priority
 	j.note("moved to %v", due)
 }

@@ -3,10 +3,13 @@ package deletions
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/logd-io/logd/internal/base/syntax"
 	"github.com/logd-io/logd/internal/clients/jobrange"
+	"github.com/logd-io/logd/internal/replica/state/entry"
+	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -50,13 +53,15 @@ func (w *world) addQueue(t *topic, name string) *queue {
 	return q
 }
 
-// receiveUnknown receives from a queue that does not exist. That runs every retained job again, unless queues.create forbids it.
+// receiveUnknown receives from a queue that does not exist. That runs every retained job again, unless queues.create forbids it,
+// or the queue was deleted: "Its workers then fail with QUEUE_NOT_FOUND".
 func (w *world) receiveUnknown(t *topic, name string) {
 	if t.queues[name] != nil {
 		return
 	}
 	create := w.cluster.leader().file.Queues.Create
-	isForbidden := create != nil && !*create
+	wasDeleted := slices.Contains(w.topics[t.base()].deletedQueues, name)
+	isForbidden := create != nil && !*create || wasDeleted
 	var deliveries []*logv1.Delivery
 	w.callQueue("receive unknown", t, name, "", func(ctx context.Context, cq *client.Queue) (err error) {
 		deliveries, err = cq.Receive(ctx, client.ReceiveOptions{})
@@ -64,8 +69,9 @@ func (w *world) receiveUnknown(t *topic, name string) {
 			return err
 		}
 		if apierr.ReasonOf(err) != apierr.ReasonQueueNotFound {
-			w.violation("not refused", "queues.create is false, and %s/%s has got %v", t.name, name, err)
+			w.violation("not refused", "no worker may create %s/%s (deleted: %t), but one has got %v", t.name, name, wasDeleted, err)
 		}
+		w.countIf("spared deleted queue", wasDeleted)
 		return expect(err, apierr.ReasonQueueNotFound)
 	}, func() { w.noteDeliveries(t, w.addQueue(t, name), deliveries) })
 }
@@ -79,7 +85,21 @@ func (t *topic) restart(q *queue, from uint64) {
 }
 
 func (w *world) deleteQueue(t *topic, q *queue) {
-	w.callQueue("delete queue", t, q.name, "", func(ctx context.Context, cq *client.Queue) error { return cq.Delete(ctx) }, func() { delete(t.queues, q.name) })
+	w.callQueue("delete queue", t, q.name, "", func(ctx context.Context, cq *client.Queue) error { return cq.Delete(ctx) }, func() {
+		delete(t.queues, q.name)
+		if first := w.topics[t.base()]; w.hasFormat6() {
+			first.deletedQueues = append(slices.Clip(first.deletedQueues), q.name)
+		}
+	})
+}
+
+// hasFormat6 asks the leader.
+func (w *world) hasFormat6() bool {
+	stats, err := nodev1.NewNodeClient(w.cluster.leader().client.Conn()).Stats(w.t.Context(), &nodev1.StatsRequest{})
+	if err != nil {
+		w.violation("call failed", "stats: %v", err)
+	}
+	return stats.GetFormat() >= entry.Format6
 }
 
 // outcome is what a worker does with a job.
@@ -170,10 +190,7 @@ func (w *world) cancel(t *topic, q *queue, j *job) {
 	w.callQueue("cancel", t, q.name, j.record.offset, func(ctx context.Context, cq *client.Queue) error {
 		_, err := cq.Cancel(ctx, j.record.offset)
 		return err
-	}, func() {
-		w.settle(q, j)
-		j.order(cancelled)
-	})
+	}, func() { j.order(cancelled) })
 }
 
 func (w *world) runNow(t *topic, q *queue, j *job) {
@@ -182,7 +199,7 @@ func (w *world) runNow(t *topic, q *queue, j *job) {
 		return err
 	}, func() {
 		if j.isDead() || j.state == logv1.JobState_JOB_STATE_SCHEDULED {
-			w.reopen(q, j, time.Now())
+			j.reopen(time.Now())
 			j.note("made ready")
 		}
 	})
@@ -218,8 +235,6 @@ func (w *world) rewind(t *topic, q *queue, to uint64) {
 		for offset, j := range q.jobs {
 			if offset < to {
 				j.order(rewound)
-			} else {
-				w.settle(q, j)
 			}
 		}
 		t.restart(q, to)
@@ -237,7 +252,7 @@ func (w *world) rewindToEarliest(t *topic, q *queue) {
 		return err
 	}, func() {
 		for _, j := range q.jobs {
-			w.reopen(q, j, j.record.dueAt)
+			j.reopen(j.record.dueAt)
 			j.note("rewound to earliest")
 		}
 		t.restart(q, t.lowest)

@@ -16,7 +16,8 @@ import (
 	"github.com/logd-io/logd/pkg/client"
 )
 
-// This file has the calls that must append a record exactly once: jobs with ids, redrives, and the outputs of batches.
+// This file has the calls that must append a record exactly once, jobs with ids and the outputs of batches, and the
+// redrives, which must append nothing.
 
 const redrivePrefix = "redrive."
 
@@ -84,98 +85,71 @@ func (w *world) isAppended(t *topic, j *logv1.NewJob, got *logv1.AddJobResult) b
 
 // letter is what a redrive must know of a dead letter.
 type letter struct {
-	queue      string
-	original   *item
-	isRedriven bool   // a redrive has appended it
-	wasSettled bool   // so a redrive may skip it
-	settledIn  *queue // this queue certainly remembers that
-}
-
-// settle notes that no redrive should bring a dead job back: "A redrive skips settled letters: those whose dead jobs were
-// cancelled, redriven, moved, erased or compacted, or run again by a rewind."
-func (m *model) settle(q *queue, j *job) {
-	if !j.isDead() {
-		return
-	}
-	j.letter.wasSettled = true
-	j.letter.settledIn = q
+	queue     string
+	original  *item
+	settledIn *queue
 }
 
 // reopen gives a job all its attempts again.
-func (m *model) reopen(q *queue, j *job, due time.Time) {
-	m.settle(q, j)
+func (j *job) reopen(due time.Time) {
 	*j = job{fate: j.fate, record: j.record, isTracked: true, dueAt: due, priority: j.priority, isUnread: j.isUnread, deliveredAt: j.deliveredAt}
 }
 
-// redrive appends the queue's next dead letter to its topic, if there is one.
+// redrive sends the queue's next dead letter back as a client of v0.5.0 does, and then runs all its dead jobs again. "Nothing
+// is appended", so the check after each call finds the topic's end where it was.
 func (w *world) redrive(t *topic, q *queue) {
-	if t.config.KeepUnfinished {
-		return // the client would wait while the topic is full
-	}
-	letters := w.topics[t.name+".dead"]
-	var sent *item
-	var isAppended bool
-	w.call("redrive", t.name+"/"+q.name, func(ctx context.Context, cl *client.Client) error {
-		n, err := cl.Topic(t.shown).Queue(q.name).Redrive(ctx, 1)
-		if err != nil || n == 0 {
-			return err
-		}
-		c, err := cl.Topic(letters.shown).Cursor(redrivePrefix + q.name).Describe(ctx)
-		if err != nil {
-			return err
-		}
-		sent = letters.records[c.Next-1]
-		offsets, err := cl.Topic(t.shown).Offsets(ctx)
-		isAppended = offsets.Next > t.next()
+	w.appendLetter(t, q)
+	w.callQueue("redrive", t, q.name, "", func(ctx context.Context, cq *client.Queue) error {
+		_, err := cq.RedriveDead(ctx, client.RedriveOptions{})
 		return err
 	}, func() {
-		w.checkSkipped(t, letters, q, sent)
-		if sent == nil {
-			return
+		for _, j := range q.jobs {
+			if j.isDead() {
+				j.reopen(time.Now())
+				j.note("redriven")
+			}
 		}
-		if l := sent.letter; l.queue != q.name || l.isRedriven || l.settledIn == q || sent.isErased {
-			w.violation("repeated", "queue %s has got %s\nthe letter of %s", q.name, describeRecord(letters, sent), describeRecord(t, l.original))
-		}
-		sent.letter.isRedriven = true
-		if !isAppended {
-			w.noteRedriveInPlace(q, sent.letter)
-			return
-		}
-		w.checkUnchangedKey(t, sent.letter)
-		q.drop(letterRedriven, func(j *job) bool { return j.letter == sent.letter })
-		t.append(&item{
-			batch: t.next(), key: sent.key, value: sent.value, nulls: sent.nulls, copyOf: sent,
-			maxSize: onlyQueueBytes + writerBytes, appendedAt: time.Now(), onlyQueue: q.name,
-		})
 	})
 }
 
-// noteRedriveInPlace follows a redrive that has run a dead job again, since its letter would undo a later change of its key.
-// That appends nothing, so a deleted key stays deleted; checkKey sees to that.
-func (w *world) noteRedriveInPlace(q *queue, l *letter) {
-	j := q.jobs[l.original.offset]
-	if j == nil || j.letter != l {
-		w.violation("letter skipped", "queue %s has no job for the redriven letter of offset %d", q.name, l.original.offset)
-	}
-	w.reopen(q, j, time.Now())
-	j.note("redriven in place")
-}
-
-// checkSkipped judges the letters before the one that a redrive has sent, or all if that is nil.
-func (w *world) checkSkipped(t, letters *topic, q *queue, sent *item) {
-	for _, r := range letters.readable() {
-		switch l := r.letter; {
-		case r == sent:
-			return
-		case l.queue != q.name || l.isRedriven || r.isErased:
-		case l.settledIn == q:
-			w.counts["settled letter"]++
-		case w.mayBeOutdated(t, l):
-			l.wasSettled = true // the cursor has passed it, whatever becomes of its topic
-		case !l.wasSettled:
-			w.violation("letter skipped", "queue %s has not got %s", q.name, describeRecord(letters, r))
+// appendLetter asks to append the next dead letter to its topic, if that letter is of the queue.
+func (w *world) appendLetter(t *topic, q *queue) {
+	letters := w.topics[t.name+".dead"]
+	var listed *job
+	w.call("append letter", t.name+"/"+q.name, func(ctx context.Context, cl *client.Client) error {
+		cursor := cl.Topic(letters.shown).Cursor(redrivePrefix + q.name)
+		res, err := cursor.Next(ctx, "", 0)
+		if err != nil || res.Record == nil {
+			return err
 		}
-	}
+		sent := letters.records[res.Record.Offset]
+		if sent.letter == nil || sent.letter.queue != q.name || sent.isErased {
+			return cursor.Commit(ctx, res.Done)
+		}
+		if j := q.jobs[sent.letter.original.offset]; j != nil && j.letter == sent.letter {
+			listed = j
+		}
+		onlyQueue := &logv1.Header{Key: "logd-only-queue", Value: []byte(t.base() + "/" + q.name)}
+		again := &logv1.Record{Key: res.Record.Key, Value: res.Record.Value, Headers: []*logv1.Header{onlyQueue}}
+		_, err = cl.ProduceDone(ctx, "", res.Done, cl.Topic(t.shown).Part(again))
+		if offsets, _ := cl.Topic(t.shown).Offsets(ctx); err == nil && (listed == nil || offsets.Next > t.next()) {
+			w.violation("repeated", "a redrive has appended or run %s", describeRecord(letters, sent))
+		}
+		if apierr.ReasonOf(err) != apierr.ReasonAlreadyDone {
+			return err
+		}
+		if listed != nil {
+			w.violation("letter skipped", "queue %s has not got %s", q.name, describeRecord(letters, sent))
+		}
+		w.counts["letter left out"]++
+		return cursor.Commit(ctx, res.Done)
+	}, func() {
+		if listed != nil {
+			w.counts["letter redriven in place"]++
+			listed.reopen(time.Now())
+			listed.note("redriven by its letter")
+		}
+	})
 }
 
 // finishBatch appends the output for a cursor's records in [first, end), with the token that a proxy makes for them.

@@ -20,7 +20,7 @@ const (
 	onlyQueueBytes = 40
 )
 
-// onlyQueueOf returns the one queue that gets a tick or a redriven letter, or "".
+// onlyQueueOf returns the one queue that gets a tick, or "".
 func onlyQueueOf(r *logv1.Record) string {
 	_, name, _ := strings.Cut(cmp.Or(headersOf(r, "logd-only-queue")...), "/")
 	return name

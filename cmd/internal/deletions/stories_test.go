@@ -13,10 +13,10 @@ import (
 // story asks detour whether to leave its usual course, which mostly means that random steps take over.
 var stories = []func(w *world, t *topic, detour func() bool){
 	sharedAge, pinnedJobs, pinnedKeys, droppedJobs, deadJobs, deadLetters, deletedKeys, busyKey, fullCluster, disputedLimits, disputedKeys, agreedBlock, lowQuotas,
-	auditTrail, periodicJobs, settledLetters, overlappingBatches, formatSwitch,
+	auditTrail, periodicJobs, redrivenLetters, overlappingBatches, formatSwitch,
 	changingPolicy, laggingCompaction, disputedLag, growingTopic, movedKeys, cutKeys, splitMajority, busyNeighbour,
 	groupCleanup, uniqueJobs, forgottenJobs, returningJobs, replayedTopic, lateCompaction, changingCompression, waitingTransactions,
-	undoneDeletion, crowdedRestore,
+	undoneDeletion, crowdedRestore, sharedKeys,
 }
 
 // tell runs a story on a new topic, and then random steps.
@@ -386,8 +386,8 @@ func periodicJobs(w *world, t *topic, _ func() bool) {
 	w.setQueue(t, q.name, change{"Cron": ""})
 }
 
-// settledLetters deals with dead jobs in each way, and then redrives their letters.
-func settledLetters(w *world, t *topic, detour func() bool) {
+// redrivenLetters deals with dead jobs in each way, and then redrives their letters.
+func redrivenLetters(w *world, t *topic, detour func() bool) {
 	w.setTopic(t, change{"Keys": record.KeysHistory})
 	onLetters((*world).deleteTopic)(w, t) // those of an earlier topic
 	q := w.newQueue(t, nil, 3)
@@ -395,20 +395,18 @@ func settledLetters(w *world, t *topic, detour func() bool) {
 	w.work(t, q, giveUp, giveUp, giveUp, giveUp, giveUp, giveUp)
 	w.cancelKey(t, q, keys[0])
 	w.moveKey(t, q, keys[1], 5*time.Second)
-	compacted := q.withKey(keys[2])
 	w.deleteKey(t, keys[2])
 	w.pack(t)
 	w.sleep(4 * time.Second) // such a job is no longer listed, but "finishes within seconds"
-	for _, j := range compacted {
-		w.settle(q, j)
+	for range 4 {
+		w.appendLetter(t, q)
 	}
-	w.redrive(t, q)
 	if detour() {
 		return
 	}
 	w.rewind(t, q, 4)
 	w.elect()
-	w.redrive(t, q)
+	w.work(t, q, giveUp, giveUp)
 	w.redrive(t, q)
 }
 

@@ -3,7 +3,9 @@ package deletions
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/logd-io/logd/internal/wire/record"
@@ -12,7 +14,7 @@ import (
 	"github.com/logd-io/logd/pkg/client"
 )
 
-// This file has the calls and rules of "Unique jobs" in docs/guides/scheduling.md, and what a redrive may do to a key.
+// This file has the calls and rules of "Unique jobs" in docs/guides/scheduling.md.
 
 // addUnique appends a job only if its key is absent from the partition.
 func (w *world) addUnique(t *topic, key string) {
@@ -52,16 +54,18 @@ func (t *topic) isFreedByQueues(key string) bool {
 }
 
 // finishUnique finishes a job and frees its key in one step. That "never ends a newer job of the key": if there is a newer
-// value, the key stays.
+// value, the key stays. "In a topic with several queues, the job is finished, but the key stays and the call fails."
 func (w *world) finishUnique(t *topic, j *job, receipt string) {
 	key := j.record.key
 	if key == "" || t.config.Keys == record.NoKeys || t.config.AppendOnly {
 		return
 	}
-	var hasTombstone bool
+	var hasTombstone, isShared bool
 	w.call(string(freeKey), fmt.Sprintf("%s of %s, job %d", key, t.name, j.record.offset), func(ctx context.Context, cl *client.Client) error {
 		topic := cl.Topic(t.shown)
-		if _, err := cl.AppendKeysDone(ctx, "", receipt, topic.Key(key).DeletePart()); err != nil {
+		_, err := cl.AppendKeysDone(ctx, "", receipt, topic.Key(key).DeletePart())
+		isShared = apierr.ReasonOf(err) == apierr.ReasonInvalid && strings.Contains(err.Error(), "the key stays")
+		if err != nil && !isShared {
 			return expect(expect(err, apierr.ReasonNotSent), apierr.ReasonAlreadyDone) // the index may be incomplete, or the job gone
 		}
 		offsets, err := topic.Offsets(ctx)
@@ -72,6 +76,12 @@ func (w *world) finishUnique(t *topic, j *job, receipt string) {
 		values := t.history(key)
 		hasNewer := len(values) > 0 && slices.Max(values) > j.record.offset
 		switch {
+		case hasTombstone && len(t.queues) > 1 && w.hasFormat6():
+			w.violation("deleted without a cause", "finishing job %d has deleted its key for the other queues of %s", j.record.offset, t.name)
+		case isShared && len(w.queueNames(t)) == 1:
+			w.violation("not deleted", "the only queue of %s cannot free the key %s", t.name, key)
+		case isShared:
+			w.counts["spared job of another queue"]++
 		case hasNewer && hasTombstone:
 			w.violation("deleted without a cause", "finishing job %d has deleted the newer %s", j.record.offset, describeRecord(t, t.records[slices.Max(values)]))
 		case hasTombstone:
@@ -84,27 +94,26 @@ func (w *world) finishUnique(t *topic, j *job, receipt string) {
 	})
 }
 
-// checkUnchangedKey judges a dead letter that a redrive has appended. It becomes the key's newest record, so it must not undo
-// a deletion. But "a restored backup does not know of deletions whose tombstones were gone before the copy was made".
-func (w *world) checkUnchangedKey(t *topic, l *letter) {
-	isOfThisTopic := l.original.offset < t.next() && t.records[l.original.offset] == l.original
-	if isOfThisTopic && l.original.deletedBy != nil && !l.original.isDeletionUnknown {
-		w.violation("exists again", "a redrive has revived the deleted key of %s", describeRecord(t, l.original))
+// queueNames returns the queues that any partition of a topic has.
+func (m *model) queueNames(t *topic) map[string]*queue {
+	all := map[string]*queue{}
+	for _, p := range m.partitionsOf(t.base()) {
+		maps.Copy(all, p.queues)
 	}
+	return all
 }
 
-// mayBeOutdated reports whether a redrive may leave a letter out: if its key was deleted or written since. If the cluster
-// cannot tell, it must refuse the redrive instead.
-func (m *model) mayBeOutdated(t *topic, l *letter) bool {
-	r := l.original
-	if t.config.Keys == record.NoKeys || r.key == "" {
-		return false
-	}
-	return slices.ContainsFunc(m.partitionsOf(t.base()), func(p *topic) bool {
-		return slices.ContainsFunc(p.records, func(later *item) bool {
-			return later != r && later.step >= r.step && later.key == r.key
-		})
-	})
+// sharedKeys lets a worker free its key while another queue has the same job. That queue is then deleted, but its worker goes on.
+func sharedKeys(w *world, t *topic, _ func() bool) {
+	w.setTopic(t, change{"Keys": record.KeysHistory})
+	q := w.newQueue(t, nil, 2)
+	w.setQueue(t, "two", nil)
+	w.work(t, q, freeKey)
+	w.pack(t)
+	w.work(t, t.queues["two"], ack, ack)
+	w.deleteQueue(t, t.queues["two"])
+	w.elect()
+	w.receiveUnknown(t, "two")
 }
 
 // uniqueJobs writes a key again while its unique job is unfinished. The worker then finishes both jobs, one after the other.
@@ -142,8 +151,10 @@ func forgottenJobs(w *world, t *topic, detour func() bool) {
 		w.sleep(14 * time.Second)
 	}
 	w.deleteKey(t, keys[1])
-	w.redrive(t, q)
-	w.countIf("spared deleted key in a redrive", len(t.history(keys[0]))+len(t.history(keys[1])) == 0 && len(t.history(keys[2])) == 2)
+	for range 3 {
+		w.appendLetter(t, q)
+	}
+	w.countIf("spared deleted key in a redrive", len(t.history(keys[0]))+len(t.history(keys[1])) == 0)
 }
 
 // returningJobs lets an urgent job return in each way, while less urgent ones wait.

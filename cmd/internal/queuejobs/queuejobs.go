@@ -14,7 +14,6 @@ import (
 	"github.com/logd-io/logd/internal/base/syntax"
 	"github.com/logd-io/logd/internal/clients/cli"
 	"github.com/logd-io/logd/internal/clients/jobrange"
-	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/internal/wire/topiclist"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
@@ -157,24 +156,19 @@ func (q Queue) checkSingle(ctx context.Context) error {
 	})
 }
 
-// RedriveAll runs the dead jobs again, oldest first. It also returns the topic with the dead letters, or nil if that
-// cannot be described.
-func (q Queue) RedriveAll(ctx context.Context, o client.RedriveOptions) (sent client.Redriven, letters *logv1.Topic, _ error) {
+// RedriveAll runs up to limit dead jobs again, or all for 0, and returns their number.
+func (q Queue) RedriveAll(ctx context.Context, limit uint64) (uint64, error) {
 	// Fail early: RedriveDead would keep retrying a wrong address.
 	if _, err := q.Connect.Queues(ctx, q.Topic); err != nil {
-		return sent, nil, err
+		return 0, err
 	}
 	leader, err := q.Connect.DialLeader()
 	if err != nil {
-		return sent, nil, err
+		return 0, err
 	}
 	defer leader.Close()
-	sent, err = leader.Topic(q.Topic).Queue(q.Name).RedriveDead(ctx, o)
-	if err != nil {
-		return sent, nil, fmt.Errorf("%w (dead letters sent back: %d)", err, sent.Total())
-	}
-	letters, _ = leader.Topic(q.Topic + record.DeadSuffix).Describe(ctx) // the redrive has succeeded in any case
-	return sent, letters, nil
+	sent, err := leader.Topic(q.Topic).Queue(q.Name).RedriveDead(ctx, client.RedriveOptions{Limit: limit})
+	return sent.Total(), withCount(err, sent.Total())
 }
 
 // Locate returns the queue, and the offset of a point. A command fixes that offset before it asks, so that it does

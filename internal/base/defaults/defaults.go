@@ -37,9 +37,6 @@ const (
 	MaxSessions  = 10_000
 )
 
-// WorkBackoff is a worker's delay after the first failure of a record.
-const WorkBackoff = time.Second
-
 // The defaults of a bucket.
 const (
 	BucketCacheBytes     = 64 << 20

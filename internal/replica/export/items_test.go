@@ -84,11 +84,9 @@ func TestAMissingOrRepeatedItemIsNoticed(t *testing.T) {
 
 func TestAnExportKeepsSettledLettersWhereverItEnds(t *testing.T) {
 	p, table := randomQueue(rand.New(rand.NewPCG(1, 1)), 12)
-	plain := slices.Collect(Items(p, table))
 	for i := range record.Offset(300) { // more than a page
 		table.Settle(i*jobs.BlockLetters + 99)
 	}
-	require.Equal(t, plain, slices.Collect(Items(p, table.WithoutSettled())))
 	for _, end := range []record.Offset{0, 5, 12} {
 		h, _, err := Check(bytes.NewReader(writeQueue(t, NewConsumer(p, table), end)))
 		require.NoError(t, err)

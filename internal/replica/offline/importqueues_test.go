@@ -8,7 +8,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/internal/replica/export"
 	"github.com/logd-io/logd/internal/replica/leader/dispatch"
 	"github.com/logd-io/logd/internal/replica/offline"
 	"github.com/logd-io/logd/internal/replica/state/entry"
@@ -40,43 +39,6 @@ func (s *server) reimport() *server {
 	_, err = imported.ReadIndex(s.t.Context())
 	require.NoError(s.t, err)
 	return imported
-}
-
-func TestAnImportOfFormat3SettlesOnlyCancelledLetters(t *testing.T) {
-	testutil.Bubble(t, func(t *testing.T) {
-		s := start(t, memfs.New(), inFormat(entry.FormatTables))
-		s.create("mail", record.TopicConfig{})
-		s.produce("mail")
-		s.produce("mail")
-		for range 3 {
-			got, _, err := s.Consumers().Receive(t.Context(), dispatch.Caller{}, importedQueue, dispatch.ReceiveRequest{Max: 1})
-			require.NoError(t, err)
-			_, _, err = s.Consumers().Ack(t.Context(), importedQueue, dispatch.Ack{Receipts: []string{got[0].Receipt.Token()}, Action: dispatch.GiveUp})
-			require.NoError(t, err)
-		}
-		_, err := s.Consumers().ForgetDead(t.Context(), s.queueState(), 1)
-		require.NoError(t, err)
-		_, err = s.Consumers().Cancel(t.Context(), importedQueue, []record.Offset{1})
-		require.NoError(t, err)
-
-		s = s.reimport()
-		table := s.queueState().Jobs
-		require.False(t, table.IsSettled(0), "forgotten")
-		require.True(t, table.IsSettled(1), "cancelled")
-		require.False(t, table.IsSettled(2), "dead")
-	})
-}
-
-func TestAnImportSettlesNoLetterOfAQueueWithoutJobs(t *testing.T) {
-	testutil.Bubble(t, func(t *testing.T) {
-		queue := entry.Progress{Consumer: importedQueue, QueueConfig: record.DefaultQueueConfig(), Next: 2, Dead: 2}
-		topics := []export.Topic{{Name: "mail", ID: 2, First: 2, Next: 2}, {Name: "mail.dead", ID: 3, First: 2, Next: 2}}
-		var file bytes.Buffer
-		w, err := export.NewWriter(&file, export.NewHeader(oldCluster, topics, export.NewConsumer(queue, nil)))
-		require.NoError(t, err)
-		require.NoError(t, w.End())
-		require.Zero(t, start(t, importBackup(t, &file), nil).queueState().Jobs.Summary().Settled)
-	})
 }
 
 func TestAnImportKeepsRateCronAndTicks(t *testing.T) {

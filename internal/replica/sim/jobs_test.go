@@ -121,11 +121,12 @@ func (c *simClient) operateJobs(ctx context.Context, n *simNode) {
 func (c *simClient) prepareQueue(ctx context.Context, n *simNode) bool {
 	r, err := n.r.Topics().Consumers.Find(c.consumer)
 	settings := record.QueueConfig{Lease: 500 * time.Millisecond << c.rng.IntN(3), MaxAttempts: 3, MaxOpen: 1 + 3*c.rng.Uint32N(4), ByKey: c.consumer == simKeyed}
+	settings.MaxBackoff = 2 * simBackoff // the default delays would outlast the run
 	caller := dispatch.Caller{Creator: c.rng.Uint64N(2)}
 	switch {
 	case err != nil:
 	case r.Consumer == nil:
-		fields := record.SetsLease | record.SetsMaxAttempts | record.SetsMaxOpen | record.SetsByKey
+		fields := record.SetsLease | record.SetsMaxAttempts | record.SetsMaxOpen | record.SetsByKey | record.SetsMaxBackoff
 		_, _ = n.r.Consumers().Change(ctx, caller, c.consumer, dispatch.Change{Op: entry.Ensure, QueueConfig: settings, Fields: fields})
 	case r.Consumer.Paused && c.rng.IntN(4) == 0:
 		_, _ = n.r.Consumers().Change(ctx, caller, c.consumer, dispatch.Change{Op: entry.Configure, Fields: record.SetsPaused})

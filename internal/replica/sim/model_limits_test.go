@@ -26,6 +26,11 @@ func (m *simModel) setLimits(format int, limits entry.Limits) {
 	if m.format < entry.FormatExtended && format >= entry.FormatExtended {
 		m.adoptLetters()
 	}
+	if format >= entry.Format6 {
+		for _, c := range m.consumers {
+			clear(c.settled)
+		}
+	}
 	beginsFormat5 := m.format < entry.Format5 && format >= entry.Format5
 	m.format = format
 	for i := 0; beginsFormat5 && i < len(m.topics); i++ {

@@ -50,7 +50,7 @@ func (m *simModel) scheduledBy(parts []record.Part) map[string]int {
 
 // settle settles the letter of a job, if that is dead.
 func (m *simModel) settle(c *simConsumer, j simJob) {
-	if j.is(jobs.Dead) && m.format >= entry.FormatExtended {
+	if j.is(jobs.Dead) && m.format >= entry.FormatExtended && m.format < entry.Format6 {
 		c.settled[j.letter] = true
 	}
 }

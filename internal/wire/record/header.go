@@ -17,14 +17,9 @@ const (
 	HeaderDeadReason   = HeaderDeadPrefix + "reason"   // the reason that the worker gave, if any
 )
 
-// HeaderOnlyQueue names, as <topic>/<queue>, the only queue of that topic that delivers a record. A dead letter
-// that is sent back has it, so that the other queues do not handle the record twice. Other topics ignore it.
+// HeaderOnlyQueue names, as <topic>/<queue>, the only queue of that topic that delivers a record. A periodic job
+// has it, and so has a dead letter that a redrive of v0.5.0 has appended. Other topics ignore it.
 const HeaderOnlyQueue = "logd-only-queue"
-
-// HeaderDeadInDoubt on a redriven record says that its sender wants it appended although its key may have been deleted. The
-// refusal of such a record without this header names it as its field. With the prefix of a dead letter's headers, it does
-// not hide the record from an erasure that searches for copies.
-const HeaderDeadInDoubt = HeaderDeadPrefix + "in-doubt"
 
 // fields yields each field of the message b with all its bytes, up to the first malformed one.
 func fields(b []byte) iter.Seq2[field, []byte] {

@@ -22,10 +22,7 @@ import (
 
 // Retry ends leases as failed attempts.
 func (s *Service) Retry(ctx context.Context, req *logv1.RetryRequest) (*logv1.AckResponse, error) {
-	delay, err := record.DelayOf("default_delay_ms", req.GetDefaultDelayMs())
-	if req.DelayMs != nil {
-		delay, err = record.DelayOf("delay_ms", req.GetDelayMs())
-	}
+	delay, err := record.DelayOf("delay_ms", req.GetDelayMs())
 	if err != nil {
 		return nil, err
 	}

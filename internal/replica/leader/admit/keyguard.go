@@ -9,9 +9,8 @@ import (
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
-// Two kinds of atomic groups change a key on behalf of an old record: the deletion that finishes a unique job
-// (uniquejobs.go), and the append that redrives a dead letter (redrive.go). Neither may undo what has happened to the
-// key since. The state machine has no index of keys, so the leader looks the key up, and does one of three things:
+// The deletion that finishes a unique job (uniquejobs.go) changes a key on behalf of an old record. It must not undo what has
+// happened to the key since. The state machine has no index of keys, so the leader looks the key up, and does one of three things:
 //
 //   - It lets the group pass with a watch (batcher.KeyWatch). If a write of the key gets between the lookup and the
 //     group, the batcher refuses the group, and the leader submits a copy for a new decision.
@@ -32,7 +31,7 @@ type guardedGroup struct {
 	watched *batcher.KeyWatch // set if the group passes only while its key is unchanged
 }
 
-// guardKeys watches, replaces or refuses the groups that could undo a later change of their key. It needs the tokens
+// guardKeys watches, replaces or refuses the groups that finish a unique job or append a dead letter again. It needs the tokens
 // as resolveTokens leaves them.
 func (s *Submitter) guardKeys(b *batcher.Batch, retries int) {
 	for at, parts := range record.Groups(b.Parts) {
@@ -44,7 +43,7 @@ func (s *Submitter) guardKeys(b *batcher.Batch, retries int) {
 		switch {
 		case done.IsRedrive():
 			guard = (*guardedGroup).guardRedrive
-		case done.Queue && slices.ContainsFunc(parts, func(p record.Part) bool { return mayFreeKey(&p, done) }):
+		case done.Queue && slices.ContainsFunc(parts, func(p record.Part) bool { return deletesKey(&p, done) }):
 			guard = (*guardedGroup).guardFinish
 		default:
 			continue

@@ -2,11 +2,13 @@ package admit
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"slices"
 
 	"github.com/logd-io/logd/internal/replica/leader/batcher"
 	"github.com/logd-io/logd/internal/replica/leader/dispatch"
+	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/wire/record"
@@ -16,13 +18,19 @@ import (
 // offset 5, and a producer writes the key again at offset 9 while it runs. The worker's tombstone would land at 10, and
 // compaction would then remove the job at 9 before it has run. So the leader finishes the job, and leaves the deletion
 // out. The key stays taken until the newer job finishes.
+//
+// The tombstone would also end the job in the topic's other queues. There too the leader finishes the job and leaves the
+// deletion out. But then nobody would ever free the key, so the worker gets an error.
 
-// mayFreeKey reports whether a part deletes a key in the topic of a receipt, without saying which record of the key it
-// expects. A deletion that names an offset cannot remove a newer job, so it needs no guard.
-func mayFreeKey(p *record.Part, receipt *record.Mark) bool {
+// deletesKey reports whether a part deletes a key in the topic of a receipt.
+func deletesKey(p *record.Part, receipt *record.Mark) bool {
 	isDeletion := p.Count == 1 && record.TombstoneEnd(p.Records) > 0 // a client's deletion is a part of its own
-	namesVersion := p.Conditional || p.If != nil && p.If.Expect != record.ExpectPresent
-	return isDeletion && !namesVersion && record.BaseTopic(p.Topic) == record.BaseTopic(receipt.Topic)
+	return isDeletion && record.BaseTopic(p.Topic) == record.BaseTopic(receipt.Topic)
+}
+
+// namesVersion reports whether a deletion says which record of its key it expects. Then it cannot remove a newer job.
+func namesVersion(p record.Part) bool {
+	return p.Conditional || p.If != nil && p.If.Expect != record.ExpectPresent
 }
 
 // guardFinish decides about a group that has a receipt and a deletion. It returns nil if the group stays as it is, and
@@ -34,7 +42,7 @@ func (g *guardedGroup) guardFinish() error {
 		return nil // the state machine refuses the deletion
 	}
 	freesKey := func(p record.Part) bool {
-		return mayFreeKey(&p, done) && dispatch.HasOpenJob(view.Consumer, done, p.FirstKey())
+		return deletesKey(&p, done) && dispatch.HasOpenJob(view.Consumer, done, p.FirstKey())
 	}
 	first := slices.IndexFunc(g.parts, freesKey)
 	if first < 0 {
@@ -46,10 +54,16 @@ func (g *guardedGroup) guardFinish() error {
 	if err != nil {
 		return &batcher.LookupError{Topic: done.Topic, Cause: err}
 	}
+	if other := g.otherQueue(versions); other != "" && view.Format >= entry.Format6 {
+		return g.finishInSharedTopic(freesKey, other)
+	}
+	if !slices.ContainsFunc(g.parts, func(p record.Part) bool { return freesKey(p) && !namesVersion(p) }) {
+		return nil
+	}
 	newer := newerValues(versions, &view.Topic, done.Offset)
 	omitted := make(map[int]batcher.PartResult) // by part
 	for i, p := range g.parts {
-		if !freesKey(p) {
+		if !freesKey(p) || namesVersion(p) {
 			continue
 		}
 		if result, ok := g.resultIfOmitted(&p, newer); ok {
@@ -57,10 +71,43 @@ func (g *guardedGroup) guardFinish() error {
 		}
 	}
 	if len(omitted) > 0 {
-		return g.finishWithout(omitted)
+		return g.finishWithout(omitted, nil)
 	}
 	g.watch(done.Topic, key, seen)
 	return nil
+}
+
+// otherQueue returns the name of another queue than the receipt's, in its partition or one that has a version of the key, or "".
+func (g *guardedGroup) otherQueue(versions []catalog.KeyVersion) string {
+	done := g.parts[0].Done
+	for _, v := range append(slices.Clip(versions), catalog.KeyVersion{Topic: done.Topic}) {
+		for _, queue := range g.s.cfg.Catalog.Consumers.QueuesOf(v.Topic) {
+			if queue.Name != done.Name {
+				return queue.Name
+			}
+		}
+	}
+	return ""
+}
+
+// finishInSharedTopic returns the refusal of a group whose deletion would end the job of another queue.
+func (g *guardedGroup) finishInSharedTopic(freesKey func(record.Part) bool, other string) error {
+	refusal := func(effect string) error {
+		return &record.InvalidError{Field: "done", Why: fmt.Sprintf("deleting the job's key would end its job in queue %q too, so %s; "+
+			"run logd queue set -unique, and let the workers ack instead of deleting", other, effect)}
+	}
+	omitted := make(map[int]batcher.PartResult)
+	for i, p := range g.parts {
+		if !freesKey(p) {
+			continue
+		}
+		if namesVersion(p) && len(g.parts) > 1 { // the other parts depend on its condition
+			return refusal("nothing was appended")
+		}
+		omitted[i] = batcher.PartResult{}
+	}
+	// The job's work is done. If the job stayed, each of its attempts would repeat that.
+	return g.finishWithout(omitted, refusal("the job is finished and any other parts are appended, but the key stays"))
 }
 
 // newerValues returns the versions of a key that are later than the job at an offset of t, without tombstones. The
@@ -111,8 +158,8 @@ func (g *guardedGroup) resultIfOmitted(deletion *record.Part, newer []catalog.Ke
 }
 
 // finishWithout returns the substitute that finishes the group's job without the omitted parts. It appends the other
-// parts in the same step.
-func (g *guardedGroup) finishWithout(omitted map[int]batcher.PartResult) error {
+// parts in the same step. Then it fails with failure, unless that is nil.
+func (g *guardedGroup) finishWithout(omitted map[int]batcher.PartResult, failure error) error {
 	done := *g.parts[0].Done
 	var kept []record.Part
 	for i, p := range g.parts {
@@ -140,7 +187,7 @@ func (g *guardedGroup) finishWithout(omitted map[int]batcher.PartResult) error {
 		for _, i := range slices.Sorted(maps.Keys(omitted)) {
 			results = slices.Insert(results, i, omitted[i])
 		}
-		return results, res.Position, nil
+		return results, res.Position, failure
 	})
 }
 

@@ -16,8 +16,6 @@ type KeyWatch struct {
 	Key       string
 	Since     record.Position // the leader has seen the key's records below it
 	Refusal   error           // as for Batch.Refuse
-	// MayBeFree says that a unique queue may have freed the key, so that "absent" can hold although the key has a record.
-	MayBeFree bool
 }
 
 // Watch adds a watch for a group that has a Done mark.
@@ -25,26 +23,19 @@ func (b *Batch) Watch(w KeyWatch) { b.watches = append(b.watches, w) }
 
 type topicKey struct{ topic, key string }
 
-// watchedKey is what an entry does to a key that one of its groups watches.
-type watchedKey struct {
-	isWritten bool // an earlier group of the entry may write it
-	mayBeFree bool // as in KeyWatch
-}
-
 // checkWatches refuses the groups whose keys may have changed. The entry leads its round, so all earlier ones are applied. Its
 // conditions have their newest lookups.
 func (b *Batcher) checkWatches(pr *proposal) {
-	var watched map[topicKey]watchedKey
+	var isWritten map[topicKey]bool // for each watched key: an earlier group of the entry may write it
 	for _, p := range pr.waiting {
 		for _, w := range p.batch.watches {
-			if watched == nil {
-				watched = make(map[topicKey]watchedKey)
+			if isWritten == nil {
+				isWritten = make(map[topicKey]bool)
 			}
-			key := topicKey{w.Topic, w.Key}
-			watched[key] = watchedKey{mayBeFree: w.MayBeFree || watched[key].mayBeFree}
+			isWritten[topicKey{w.Topic, w.Key}] = false
 		}
 	}
-	if watched == nil {
+	if isWritten == nil {
 		return
 	}
 	m := b.cfg.State.LockMachine()
@@ -62,12 +53,12 @@ func (b *Batcher) checkWatches(pr *proposal) {
 		for i := range p.batch.Parts {
 			for ; len(watches) > 0 && watches[0].At == i; watches = watches[1:] {
 				w := &watches[0]
-				holds := isCurrent && !watched[topicKey{w.Topic, w.Key}].isWritten && b.isUnchanged(w, next)
+				holds := isCurrent && !isWritten[topicKey{w.Topic, w.Key}] && b.isUnchanged(w, next)
 				if !holds && !p.batch.Parts[i].Refused {
 					p.batch.Refuse(w.At, w.Parts, w.Refusal)
 				}
 			}
-			noteWrites(watched, &p.batch.Parts[i])
+			noteWrites(isWritten, &p.batch.Parts[i])
 		}
 	}
 }
@@ -82,22 +73,22 @@ func (b *Batcher) isUnchanged(w *KeyWatch, next record.Position) bool {
 }
 
 // noteWrites notes the watched keys that a part may write.
-func noteWrites(watched map[topicKey]watchedKey, p *record.Part) {
+func noteWrites(isWritten map[topicKey]bool, p *record.Part) {
 	if p.Refused {
 		return
 	}
 	topic := record.BaseTopic(p.Topic)
 	if p.If != nil && !p.If.Holds(p.If.Found) {
 		// Producers may try to add a unique job all the time. Counting their conflicts would keep its worker from finishing.
-		if k, isWatched := watched[topicKey{topic, string(p.FirstKey())}]; isWatched && !k.isWritten && !k.mayBeFree {
+		if wasWritten, isWatched := isWritten[topicKey{topic, string(p.FirstKey())}]; isWatched && !wasWritten {
 			return
 		}
 	}
 	for rest := p.Records; len(rest) > 0; {
 		var rec []byte
 		rec, rest, _ = record.Cut(rest)
-		if _, isWatched := watched[topicKey{topic, string(record.KeyField(rec))}]; isWatched {
-			watched[topicKey{topic, string(record.KeyField(rec))}] = watchedKey{isWritten: true}
+		if _, isWatched := isWritten[topicKey{topic, string(record.KeyField(rec))}]; isWatched {
+			isWritten[topicKey{topic, string(record.KeyField(rec))}] = true
 		}
 	}
 }

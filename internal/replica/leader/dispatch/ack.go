@@ -30,7 +30,7 @@ type Ack struct {
 	Receipts   []string
 	Action     Action
 	Delay      time.Duration // applies to Retry and Release
-	UseBackoff bool          // Retry: the queue's backoff, if it has one, replaces Delay
+	UseBackoff bool          // Retry: the queue's backoff replaces Delay
 	Reason     string        // applies to Retry and GiveUp
 }
 
@@ -168,8 +168,8 @@ func (r *round) ending(m record.Mark, a *Ack) record.Mark {
 		m.Action = record.Release
 	case a.Action == GiveUp:
 		m.Action = record.Bury
-	case a.UseBackoff && r.Consumer.Backoff > 0:
-		m.Time = r.dueIn(r.backoff(m.Attempt))
+	case a.UseBackoff:
+		m.Time = r.dueIn(r.backoff(&m))
 	}
 	return m
 }
@@ -238,7 +238,7 @@ func (r *round) bury(m record.Mark, cause, reason string) (Proposal, error) {
 				if !gone {
 					drop.Action = record.Cancel
 					drop.Offset = m.Offset
-					drop.Expired = !rec.isHole
+					drop.Expired = true
 				}
 				r.add(drop)
 			})

@@ -59,6 +59,15 @@ func (t *term) changeOne(ctx context.Context, caller Caller, name record.Consume
 // AllowImplicitQueues sets whether Receive creates a missing queue, which it does at first. Change always may.
 func (d *Dispatcher) AllowImplicitQueues(isAllowed bool) { d.forbidsImplicitQueues.Store(!isAllowed) }
 
+// mayCreateByUse reports whether a call that needs a missing consumer may create it (Q14).
+func (t *term) mayCreateByUse(name record.Consumer) bool {
+	if !name.Queue {
+		return true
+	}
+	first, _ := t.topics.Find(record.BaseTopic(name.Topic))
+	return !t.forbidsImplicitQueues.Load() && !first.DeletedQueues.Has(name.Name)
+}
+
 // ensure returns a consumer, and creates it if it does not exist. If several workers start together, one proposes the
 // entry that creates it, and the others wait.
 func (t *term) ensure(ctx context.Context, caller Caller, name record.Consumer) (catalog.ConsumerView, error) {
@@ -66,7 +75,7 @@ func (t *term) ensure(ctx context.Context, caller Caller, name record.Consumer) 
 		if r, err := t.lookup(name); err != nil || r.Consumer != nil {
 			return r, err
 		}
-		if name.Queue && t.forbidsImplicitQueues.Load() {
+		if !t.mayCreateByUse(name) {
 			return catalog.ConsumerView{}, refusal(name, machine.NoConsumer)
 		}
 		release, err := t.claimCreation(ctx, name)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/jobs"
 	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/wire/record"
@@ -112,9 +113,37 @@ func (r *round) cancelFound() {
 		if isIdle && r.hasSpace(1) {
 			m := r.mark(record.Cancel, offset)
 			m.Attempt = j.Attempt() // so that no receiver picks it meanwhile
+			m.Expired = r.passHole(&j, offset+1).Expired
 			r.add(m)
 		}
 		// The job stays on the list until the table shows it finished, since the Cancel may be lost.
 		return j.State == jobs.Finished
 	})
+}
+
+// passHole returns the arguments of the Cancel for a job in a hole, and for the fresh jobs after it up to end. It may end earlier.
+// With Expired, the jobs count as lost.
+//
+// A row shows that its offset had a job. Among fresh jobs, a hole may also stand for offsets that never had one, and those
+// must not raise an alert. So they count only where compaction has certainly removed them since the queue began.
+func (r *round) passHole(j *jobs.Job, end record.Offset) record.JobChange {
+	if j.State != jobs.Fresh {
+		return record.JobChange{Expired: j.State != jobs.Dead}
+	}
+	keys := &r.Topic.Keys
+	from := max(r.Consumer.OldHolesEnd, keys.Horizon) // below the horizon, tombstones have left holes too
+	if past := r.Topic.Past; past != nil {
+		if gaps := past.Gaps.Within(j.Offset, end); gaps != nil && gaps[0].From > j.Offset {
+			end = gaps[0].From
+		} else if gaps != nil {
+			from = max(from, gaps[0].To)
+		}
+	}
+	switch {
+	case r.Format < entry.Format6, r.Topic.Transactions.IsUsed, j.Offset >= keys.TombstoneEnd:
+		return record.JobChange{End: end}
+	case j.Offset < from:
+		return record.JobChange{End: min(end, from)}
+	}
+	return record.JobChange{End: min(end, keys.TombstoneEnd), Expired: true}
 }

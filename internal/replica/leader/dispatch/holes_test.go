@@ -83,3 +83,24 @@ func TestAStandbyTakesNoHoleForAWaitingRecord(t *testing.T) {
 		(<-standby).Release()
 	})
 }
+
+func TestAQueueCountsOnlyTheHolesOfItsJobsAsLost(t *testing.T) {
+	withHoles(t, func(t *testing.T, l *leader) {
+		l.set(0, record.QueueConfig{}) // the first hole is older than the queue
+		hole := func(from, to record.Offset) {
+			for part := range entry.Holes("orders", from, to) {
+				require.Equal(t, machine.Accepted, l.appendPart(part))
+			}
+		}
+		_, err := l.d.Purge(l.ctx, mail, new(record.Offset(1)))
+		require.NoError(t, err)
+		l.ack(dispatch.Done, l.receive(all, fmt.Sprintf("%d/1", uint64(far+1)))[0], machine.Accepted)
+		l.receive(all, "")
+		hole(2*far, 2*far+3)
+		l.write(record.Tombstone([]byte("c"), 1))
+		hole(2*far+4, 3*far) // no tombstone follows, so compaction has not made it
+		l.receive(all, "")
+		require.Equal(t, record.Offset(3*far), l.state(mail).FirstOpen())
+		require.EqualValues(t, 3, l.state(mail).Skipped)
+	})
+}

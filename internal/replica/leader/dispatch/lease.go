@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/logd-io/logd/internal/base/wait"
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/jobs"
 	"github.com/logd-io/logd/internal/wire/record"
@@ -122,14 +121,9 @@ func (r *round) expiry(j *jobs.Job, l *lease) record.Mark {
 		m.Action = record.Fail
 		m.Expired = true
 		m.Reason = "the lease expired"
-		m.Time = r.dueIn(r.backoff(m.Attempt))
+		m.Time = r.dueIn(r.backoff(&m))
 	}
 	return m
-}
-
-// backoff returns the queue's delay after a failed attempt, or 0 if it has none.
-func (r *round) backoff(attempt uint8) time.Duration {
-	return wait.Doubled(r.Consumer.Backoff, int(attempt)-1, r.Consumer.Effective().MaxBackoff)
 }
 
 func (r *round) dueIn(d time.Duration) record.Millis {

@@ -372,6 +372,9 @@ func (p *pick) decide(j *jobs.Job, rec stored) record.Mark {
 	case rec.isErased():
 		m.Action = record.Cancel
 		m.JobChange = record.JobChange{Expired: true}
+	case rec.isHole:
+		m.Action = record.Cancel
+		m.JobChange = p.passHole(j, min(rec.next, j.End()))
 	case rec.isNoJob():
 		m.Action = record.Cancel
 		m.JobChange = record.JobChange{End: min(rec.next, j.End())}

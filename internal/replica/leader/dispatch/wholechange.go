@@ -168,7 +168,7 @@ func (t *term) offsetAt(ctx context.Context, topic catalog.Topic, unixNano int64
 
 // ensureAll is ensure for all partitions of a bare topic. A missing queue gets the settings of the first that exists.
 func (t *term) ensureAll(ctx context.Context, caller Caller, name record.Consumer) ([]catalog.ConsumerView, error) {
-	return t.addMissing(ctx, caller, name, !name.Queue || !t.forbidsImplicitQueues.Load())
+	return t.addMissing(ctx, caller, name, true)
 }
 
 // addMissing is ensureAll. Unless mayBeNew is set, it refuses a consumer that no partition has.
@@ -179,10 +179,10 @@ func (t *term) addMissing(ctx context.Context, caller Caller, name record.Consum
 		switch {
 		case err != nil || missing < 0:
 			return views, err
-		case !mayBeNew && consumersIn(views) == nil:
+		case consumersIn(views) == nil && (!mayBeNew || !t.mayCreateByUse(name)):
 			return nil, refusal(name, machine.NoConsumer)
 		case strings.HasSuffix(name.Topic, record.DeadSuffix): // another queue adds its rows at any time, so nobody could prepare them
-		case name.Queue && t.forbidsImplicitQueues.Load():
+		case !t.mayCreateByUse(name):
 			name.Topic = t.topics.ShownName(views[missing].Topic.Name)
 			return nil, refusal(name, machine.NoConsumer)
 		}

@@ -40,7 +40,7 @@ func (n *Counts) IsStalled() bool { return n[Fresh] > 0 && n[Leased]+n[Ready]+n[
 type Effect struct {
 	Verdict Verdict
 	Dropped int             // rows that count against Rules.Budget
-	Skipped uint64          // unfinished jobs whose records are deleted or erased
+	Skipped uint64          // unfinished jobs whose records are deleted, erased or compacted
 	Letters record.Offset   // dead jobs were forgotten, whose letters lie below this offset
 	Settled []record.Offset // the letters of the dead jobs that were cancelled, redriven or erased; see Table.Settle
 }
@@ -190,7 +190,7 @@ func (t *Table) Apply(m *record.Mark, r *Rules) Effect {
 		t.passKeyOn(own)
 	}
 	if m.Action == record.Cancel && m.Expired {
-		e.Skipped = 1
+		e.Skipped = uint64(end - j.Offset)
 	}
 	return e
 }

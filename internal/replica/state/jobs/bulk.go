@@ -74,13 +74,30 @@ func (t *contents) forget(letters record.Offset, budget int) (e Effect) {
 	return e
 }
 
+// JobOfLetter returns the offset of the dead job that has the given letter, if there is one.
+func (t *Table) JobOfLetter(letter record.Offset) (_ record.Offset, exists bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if j := t.withLetter(letter); j != nil {
+		return j.Offset, true
+	}
+	return 0, false
+}
+
 // DropLetter finishes the dead job that has the given letter, if there is one.
 func (t *Table) DropLetter(letter record.Offset) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if j := t.byRank[Dead].first(t.at(Job{State: Dead, Link: letter})); j != nil && j.Link == letter {
+	if j := t.withLetter(letter); j != nil {
 		t.remove(j)
 	}
+}
+
+func (t *contents) withLetter(letter record.Offset) *Job {
+	if j := t.byRank[Dead].first(t.at(Job{State: Dead, Link: letter})); j != nil && j.Link == letter {
+		return j
+	}
+	return nil
 }
 
 // PageRows is the most rows in an encoded Page.

@@ -14,8 +14,8 @@ import (
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
-// A dead letter is settled once its job has been cancelled, or has got another life in its queue. No redrive may append it (Q6).
-// Only format 4 has settled letters.
+// A dead letter is settled once its job has been cancelled, or has got another life in its queue. Formats 4 and 5 note that, so
+// that no leader of v0.5.0 appends such a letter in a redrive.
 
 const (
 	// BlockLetters is how many offsets of the dead letters one row covers.
@@ -138,8 +138,7 @@ func (s *letterSet) dropBelow(letter record.Offset, budget int) (dropped int) {
 	return dropped
 }
 
-// Settle notes settled letters, which is fastest if they ascend. It needs no quota: it adds at most one row for each dead job, and
-// the leader drops the oldest near the limit.
+// Settle notes settled letters, which is fastest if they ascend. It needs no quota: it adds at most one row for each dead job.
 func (t *Table) Settle(letters ...record.Offset) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -195,13 +194,6 @@ func (t *Table) DropSettled() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.settled = letterSet{}
-}
-
-// WithoutSettled returns a Clone that format 3 can store.
-func (t *Table) WithoutSettled() *Table {
-	c := t.Clone()
-	c.settled = letterSet{}
-	return c
 }
 
 // SettledSums is like Sums, for the rows of settled letters. The two have different keys, so one map can carry both.

@@ -45,8 +45,10 @@ func TestOneDiffCopiesTheSettledLetters(t *testing.T) {
 		}
 		require.Empty(t, slices.Collect(source.SettledDiff(target.SettledSums())))
 		require.Equal(t, source.Summary(), target.OnlySettled().Summary())
-		require.Equal(t, frozen.WithoutSettled().Summary(), target.WithoutSettled().Summary())
 		require.Equal(t, before, frozen.SettledSums())
+		frozen.DropSettled()
+		target.DropSettled()
+		require.Equal(t, frozen.Summary(), target.Summary())
 	}
 }
 

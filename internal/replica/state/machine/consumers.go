@@ -157,6 +157,9 @@ func (m *Machine) changeConsumer(change *entry.ConsumerChange, result *Result) V
 	switch {
 	case t == nil || change.TopicID != 0 && change.TopicID != t.ID:
 		return NotFound
+	case change.Op == entry.NoteDeleted:
+		s.noteDeletedQueues(change.Topic, change.Name)
+		return Accepted
 	case change.IsWhole:
 		return m.changeWhole(change, result)
 	case change.Next > t.Next:
@@ -199,6 +202,9 @@ func (m *Machine) changeConsumer(change *entry.ConsumerChange, result *Result) V
 		s.setCommitted(c, c.Committed.Moved()) // otherwise the cursor could expire under its owner
 	case entry.Remove:
 		s.removeConsumers([]*Consumer{c}, result)
+		if change.Queue {
+			s.noteDeletedQueues(change.Topic, change.Name)
+		}
 	default:
 		return s.configure(c, change)
 	}

@@ -10,7 +10,8 @@ func (s *topics) switchQueues(result *Result) {
 	for _, name := range s.queues {
 		c := s.consumers.Edit(name)
 		s.noteOldHoles(c)
-		s.noteJobs(c) // it drops the settled letters
+		c.Jobs.DropSettled()
+		s.noteJobs(c)
 		result.touch(c)
 	}
 }

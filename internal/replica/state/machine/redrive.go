@@ -8,7 +8,8 @@ import (
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
-// A client redrives a dead letter by appending it to its topic, with the token of the queue's record.RedriveCursor.
+// Leaders up to v0.5.0 let a client redrive a dead letter by appending it to its topic, with the token of the queue's
+// record.RedriveCursor. This file has the rules for those entries. Only formats 4 and 5 note settled letters.
 
 // redrivenQueue returns, for reading, the queue whose letters a cursor redrives, or nil.
 func (s *topics) redrivenQueue(cursor record.Consumer) *Consumer {
@@ -33,7 +34,7 @@ func (s *topics) dropRedriven(mark *record.Mark, result *Result) {
 	}
 }
 
-// redrivesSettled reports whether the append of a mark would send back a settled letter (Q6).
+// redrivesSettled reports whether the append of a mark would send back a settled letter.
 func (s *topics) redrivesSettled(mark *record.Mark) bool {
 	if mark.Span > 1 {
 		return false // after a refusal, the client would skip the batch's other letters too
@@ -42,18 +43,22 @@ func (s *topics) redrivesSettled(mark *record.Mark) bool {
 	return c != nil && c.Jobs.IsSettled(mark.Offset-1)
 }
 
-// settleLetters notes settled letters, if the format has them. noteJobs must follow.
+// settleLetters notes settled letters, if the format has them. Format 6 drops those that an older backup or mirror has brought.
+// noteJobs must follow.
 func (s *topics) settleLetters(c *Consumer, letters ...record.Offset) {
-	if len(letters) > 0 && s.Format >= entry.FormatExtended {
+	switch {
+	case s.Format >= entry.Format6:
+		c.Jobs.DropSettled()
+	case len(letters) > 0 && s.Format >= entry.FormatExtended:
 		c.Jobs.Settle(letters...)
 	}
 }
 
 // renewTable gives a queue a table without jobs, for a generation that begins at c.Next. The dead jobs from there on will run
-// again, which settles their letters. The earlier ones are forgotten, so a redrive appends theirs.
+// again, which settles their letters. The earlier ones are forgotten.
 func (s *topics) renewTable(c *Consumer) {
 	s.noteOldHoles(c)
-	if c.Jobs == nil || s.Format < entry.FormatExtended {
+	if c.Jobs == nil || s.Format < entry.FormatExtended || s.Format >= entry.Format6 {
 		c.Jobs = jobs.New(0)
 		return
 	}

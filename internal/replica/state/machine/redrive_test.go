@@ -62,7 +62,6 @@ func (m redriving) redrive() (appended []int) {
 	return appended
 }
 
-// Q6
 func TestARedriveAppendsNoSettledLetter(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(redriving)
@@ -120,4 +119,16 @@ func TestRestoredSettledLetters(t *testing.T) {
 	m.requireVerdict(machine.Accepted, restore)
 	m.bury(2)
 	require.Equal(t, []int{1, 2}, m.redrive(), "the letter 2 of the backup was lost, and the new one is not settled")
+}
+
+func TestFormat6HasNoSettledLetters(t *testing.T) {
+	m := newRedriving(t, 3)
+	m.upgrade()
+	m.do(record.Cancel, 0)
+	require.Equal(t, 1, m.Consumer(copiedQueue).Jobs.Summary().Settled)
+	m.requireVerdict(machine.Accepted, entry.SetFormat(entry.Format6, m.Summary().Limits))
+	require.Equal(t, 2, m.Summary().JobRows)
+	m.do(record.Redrive, 1)
+	m.rewind(2)
+	require.Zero(t, m.Summary().JobRows)
 }

@@ -56,19 +56,3 @@ func (k *topicKeys) withIndexedPins() (*topicKeys, error) {
 	pinned.Topic = k.WithPins()
 	return &pinned, k.checkPinsIndexed()
 }
-
-// MayLackTombstone reports whether another partition than t may have had a tombstone for a key of t after a position, which a
-// trim or retention has deleted since.
-func (ks *Keys) MayLackTombstone(t *Topic, after record.Position) bool {
-	ks.c.mu.RLock()
-	defer ks.c.mu.RUnlock()
-	if after >= machine.OverlapOf(ks.c.stagedPartitions(t.ID)).LossEnd {
-		return false
-	}
-	for other := range ks.c.stagedPartitions(t.ID) {
-		if other.ID != t.ID && (other.Keys.TombstoneEnd > 0 || other.Keys.Horizon > 0) {
-			return true
-		}
-	}
-	return false
-}

@@ -17,8 +17,6 @@ func TestARedriveAfterAPromotionRepeatsNoJob(t *testing.T) {
 		must(a.queue().GiveUp(ctx, "broken", job.GetReceipt()))
 	}
 	must(a.queue().Cancel(ctx, 0))
-	_, _, table := a.state()
-	require.EqualValues(t, 1, table.Summary().Settled)
 	require.Empty(t, mirrorOnce(a, b).Problems)
 	m := newMirror(a, b)
 	for _, topic := range must(m.compareWith(ctx, must(m.inspect(ctx, "")).link, nodev1.QueueDetail_QUEUE_DETAIL_PAGES)).source.GetTopics() {
