@@ -162,7 +162,7 @@ func (p *pool) receive(ctx context.Context, opt ReceiveOptions) ([]*logv1.Delive
 	}
 	var existed bool // when the last call began
 	canRetry := p.withErrorReports(func(err error) bool {
-		mayPass := apierr.CanRetryIdempotent(err) || !existed && isWorthWaiting(err)
+		mayPass := apierr.CanRetryIdempotent(err) || apierr.ReasonOf(err) == apierr.ReasonJobsLost || !existed && isWorthWaiting(err)
 		if !mayPass {
 			return false
 		}

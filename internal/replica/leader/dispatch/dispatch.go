@@ -83,7 +83,7 @@ type term struct {
 
 	creating  sync.Map        // for each record.Consumer being created, a channel that is closed after the attempt
 	tickPlans tickPlans       // only Tick uses it
-	sweeps    *catalog.Agenda // only SweepRows uses it
+	sweeps    *catalog.Agenda // only Sweep uses it
 	keyLocks  keyLocks
 
 	mu                 sync.Mutex // guards all below, and the fields of cursors

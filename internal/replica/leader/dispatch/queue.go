@@ -55,6 +55,7 @@ type epochState struct {
 
 	skippedFloor catalog.FloorVersion // a floor below which the table has no rows
 	searched     record.Offset        // findScheduled has read the fresh jobs below it
+	checkedPins  record.Offset        // cancelPlaceholders has read the pinned jobs below it
 	holes        holeSearch
 	hasEvicted   bool // a pick has met a due job whose record is in the bucket
 	isFreshTurn  bool // the next pick begins with fresh jobs
