@@ -59,6 +59,8 @@ type Caller struct {
 type Dispatcher struct {
 	// Clock is the time of jobs, by default the system's. Set it before the first call.
 	Clock clock.Source
+	// HaveMembersSwapped reports whether the nodes that serve reads have applied the last compaction. It may be nil.
+	HaveMembersSwapped func(context.Context) bool
 
 	raft    Raft
 	topics  *catalog.Catalog

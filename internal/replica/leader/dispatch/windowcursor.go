@@ -122,6 +122,11 @@ func (p *cursorPlan) mayReviveKeys() bool {
 func (c *cursorCall) boundBatch(ctx context.Context, plan *cursorPlan) error {
 	partition := partitionOf(c.result.Done.Topic)
 	c.result.BatchEnd = plan.of(partition)
+	// The window knows no compacted record, so a node that still has one could put it ahead of an older record of its key.
+	maySpanHoles := !plan.isOpen && c.result.Done.Offset < min(c.result.BatchEnd, c.t.topics.KeysOf(plan.partitions[partition].ID).Through)
+	if maySpanHoles && c.t.HaveMembersSwapped != nil && !c.t.HaveMembersSwapped(ctx) {
+		c.result.BatchEnd = c.result.Done.Offset
+	}
 	// A client may ignore batch_end. With batch tokens, it would read all partitions to their ends with streams.
 	c.result.BatchTokens = plan.isOpen && !plan.mayReviveKeys()
 	if c.result.Done.Offset > c.t.topics.KeysOf(plan.partitions[partition].ID).Partition.RevivedBefore {
