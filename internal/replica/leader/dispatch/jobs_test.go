@@ -176,7 +176,7 @@ func TestBackoffDoublesAndAReleaseIsFree(t *testing.T) {
 func TestOnlyTheJobThatCrashesItsProcessDies(t *testing.T) {
 	for _, attempts := range []uint8{2, 3, 5} {
 		withLeader(t, func(t *testing.T, l *leader) {
-			l.set(record.SetsMaxAttempts, record.QueueConfig{MaxAttempts: attempts})
+			l.set(record.SetsMaxAttempts|record.SetsMaxBackoff, record.QueueConfig{MaxAttempts: attempts, MaxBackoff: time.Second})
 			l.fill(10)
 			for run := range 30 {
 				var receipts []string

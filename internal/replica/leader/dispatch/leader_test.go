@@ -91,7 +91,7 @@ func (l *leader) apply(data []byte) machine.Result {
 	require.NoError(l.t, l.log.Append([]commitlog.Entry{{Index: index, Term: l.term, Data: data}}))
 	_, err := l.m.Apply(index, l.term, false, data, &result)
 	require.NoError(l.t, err)
-	u := catalog.Update{Accepted: result.Accepted}
+	u := catalog.Update{Accepted: result.Accepted, IDs: result.TouchedTopics}
 	if c, err := entry.DecodeControl(data); err == nil {
 		u.Add(c)
 	}

@@ -19,7 +19,7 @@ func withSharedKeys(t *testing.T, partitions uint32, test func(*testing.T, whole
 		share := entry.Counts{Topics: 9999, Cursors: 9999, Queues: 9999}
 		l.apply(entry.SetFormat(entry.NewestFormat, entry.Limits{Max: 9999, PerMinute: 9999, Cursors: 9999, Queues: 9999, Share: share, Jobs: limits.Jobs}))
 		require.Equal(t, machine.Accepted, l.growTo(partitions))
-		l.setAll(record.SetsByKey|record.SetsMaxAttempts, record.QueueConfig{ByKey: true, MaxAttempts: 100})
+		l.setAll(record.SetsByKey|record.SetsMaxAttempts|record.SetsMaxBackoff, record.QueueConfig{ByKey: true, MaxAttempts: 100, MaxBackoff: time.Second})
 		test(t, l)
 	})
 }

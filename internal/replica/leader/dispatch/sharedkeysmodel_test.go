@@ -148,7 +148,10 @@ func (m *keyModel) step(t *testing.T, l wholeLeader, rng *rand.Rand, keys int) {
 			j.isDelayed = false
 			j.receipt = ""
 		}
-		receive() // a late receipt would still count until a receiver has looked
+		for count := 1; count > 0; { // a late receipt would still count until a receiver has looked
+			count = receive()
+		}
+		advance(2 * time.Second) // the backoff of the expired leases
 	case n < 57 && len(m.jobs) > 0:
 		j := m.jobs[rng.IntN(len(m.jobs))]
 		_, err := l.d.Cancel(l.ctx, mailIn(j.partition), []record.Offset{j.offset})

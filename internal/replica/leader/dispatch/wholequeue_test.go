@@ -280,6 +280,8 @@ func TestAWholeQueueGivesAProcessOneSuspect(t *testing.T) {
 			l.take(anyJob, "0/0", "1/0")
 			advance(time.Minute)
 		}
+		l.take(anyJob, "") // the backoff begins
+		advance(time.Minute)
 		l.take(dispatch.ReceiveRequest{Process: "a"}, "0/0", "")
 		l.take(dispatch.ReceiveRequest{Process: "b"}, "1/0")
 	})

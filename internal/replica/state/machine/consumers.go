@@ -158,7 +158,7 @@ func (m *Machine) changeConsumer(change *entry.ConsumerChange, result *Result) V
 	case t == nil || change.TopicID != 0 && change.TopicID != t.ID:
 		return NotFound
 	case change.Op == entry.NoteDeleted:
-		s.noteDeletedQueues(change.Topic, change.Name)
+		s.noteDeletion(change.Consumer, result)
 		return Accepted
 	case change.IsWhole:
 		return m.changeWhole(change, result)
@@ -202,9 +202,7 @@ func (m *Machine) changeConsumer(change *entry.ConsumerChange, result *Result) V
 		s.setCommitted(c, c.Committed.Moved()) // otherwise the cursor could expire under its owner
 	case entry.Remove:
 		s.removeConsumers([]*Consumer{c}, result)
-		if change.Queue {
-			s.noteDeletedQueues(change.Topic, change.Name)
-		}
+		s.noteDeletion(change.Consumer, result)
 	default:
 		return s.configure(c, change)
 	}

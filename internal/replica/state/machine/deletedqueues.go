@@ -10,6 +10,14 @@ import (
 //
 // The name stays even then. Otherwise a creation in one partition would let workers create the queue in the others.
 
+// noteDeletion follows the deletion of a cursor or a queue.
+func (s *topics) noteDeletion(c record.Consumer, result *Result) {
+	if c.Queue {
+		s.noteDeletedQueues(c.Topic, c.Name)
+		result.TouchedTopics = append(result.TouchedTopics, s.ids[record.BaseTopic(c.Topic)])
+	}
+}
+
 // noteDeletedQueues adds names to the deleted queues of a partition's topic.
 func (s *topics) noteDeletedQueues(partition string, names ...string) {
 	first := s.byName(record.BaseTopic(partition))
