@@ -149,7 +149,7 @@ func TestAJobDueNextYearKeepsOneRecord(t *testing.T) {
 	})
 }
 
-func TestOnlyUnfinishedJobsFillATopic(t *testing.T) {
+func TestOnlyUnfinishedAndDeadJobsFillATopic(t *testing.T) {
 	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		c := bootKeeping(t, 1, 0, 100_000)
@@ -170,14 +170,14 @@ func TestOnlyUnfinishedJobsFillATopic(t *testing.T) {
 		require.InDelta(t, 40_000, extent.Bytes, 20_000)
 		require.EqualValues(t, 4, dead())
 
-		c.add(7, 10_000, 0)
+		c.add(5, 10_000, 0)
 		c.pass(5)
-		require.EqualValues(t, 2, dead())
-		c.add(3, 10_000, 0)
+		c.add(1, 10_000, 0)
 		c.pass(2)
+		require.EqualValues(t, 4, dead())
 		require.Equal(t, &replica.TopicError{Topic: "mail", Verdict: machine.TopicFull}, c.tryAdd(1, 0))
 		done, _ := c.work(99, dispatch.Done)
-		require.Len(t, done, 10)
+		require.Len(t, done, 6)
 		c.pass(5)
 		require.Error(t, c.tryAdd(1, 0), "pipelined records must not overtake a refused one")
 		c.pass(6)

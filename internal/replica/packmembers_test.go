@@ -96,7 +96,7 @@ func TestTheLargestTopicHoldsMost(t *testing.T) {
 		require.False(t, isPinned)
 		for _, want := range []string{"large", "oldest"} {
 			holder, _ := l.Topics().Space.Holder()
-			require.Equal(t, want, holder.Name)
+			require.Equal(t, want, holder)
 			require.NoError(t, l.DeleteTopic(t.Context(), want, 0))
 		}
 		require.True(t, l.Stats().Packs.IsPurging)

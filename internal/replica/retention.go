@@ -3,6 +3,8 @@ package replica
 import (
 	"context"
 	"maps"
+	"math"
+	"time"
 
 	"github.com/logd-io/logd/internal/replica/leader/admit"
 	"github.com/logd-io/logd/internal/replica/leader/retention"
@@ -11,20 +13,22 @@ import (
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
+const noteStartTimeout = 10 * time.Second
+
 // Loss describes the records that a change of Retain deletes at once.
 type Loss = retention.Loss
 
 func (r *Replica) openRetention() {
 	r.retention = retention.NewEnforcer(retention.Config{
 		Catalog: r.topics, Log: r.store.Log(), Clock: r.clock, Settings: r.settings, SegmentBytes: r.cfg.SegmentBytes,
-		Agreed: r.cfg.AgreedRetain, Outdated: r.sparedTopics, ForgetDead: r.consumers.ForgetDead,
+		Agreed: r.cfg.AgreedRetain, Outdated: r.sparedTopics, Yield: r.consumers.Yield,
 		CheckCuts: admit.NewCutChecker(r.submitter).Check,
 		FlushTo: func(position record.Position) {
 			if p := r.Packer(); p != nil {
 				p.FlushTo(position)
 			}
 		},
-		SpareBytes: r.spareBytes, Logger: r.logger.With("node", r.cfg.ID), Registerer: r.cfg.Registerer,
+		SpareBytes: r.spareBytes, DiskBytes: r.diskBytes, Logger: r.logger.With("node", r.cfg.ID), Registerer: r.cfg.Registerer,
 	}, r.cfg.Retain)
 }
 
@@ -46,16 +50,38 @@ func (r *Replica) sparedTopics() map[string]record.TopicConfig {
 
 // spareBytes returns this node's free space above its reserve. It is 0 near the reserve, and while a follower is below its own.
 func (r *Replica) spareBytes() uint64 {
-	available, reserve, _ := r.reserve.State()
 	if e := r.engine.Load(); e == nil || e.followers.IsAnyLow() || r.reserve.IsTight() {
 		return 0
+	}
+	return r.diskBytes()
+}
+
+// diskBytes returns this node's free space above its reserve, whatever the followers have.
+func (r *Replica) diskBytes() uint64 {
+	available, reserve, _ := r.reserve.State()
+	if reserve == 0 { // the disk cannot be measured
+		return math.MaxInt64
 	}
 	return available - min(reserve, available)
 }
 
 // ReportStart returns where a reader should begin a partition, and keeps that start readable for some minutes; see
 // retention.Enforcer.ReportStart.
-func (r *Replica) ReportStart(id uint64) (record.Position, error) { return r.retention.ReportStart(id) }
+func (r *Replica) ReportStart(id uint64) (record.Position, error) {
+	// The next leader must know that there are readers, before any of them has a start.
+	if e := r.engine.Load(); e != nil && r.topics.Format() >= entry.Format6 && !r.topics.HasReportedStarts() {
+		ctx, cancel := context.WithTimeout(context.Background(), noteStartTimeout)
+		defer cancel()
+		note := entry.Keep{Op: entry.NoteStart}
+		if _, err := e.Propose(ctx, entry.ChangeKeep(note), note.String()); err != nil {
+			return 0, e.notLeader() // whatever the outcome, the client may ask again
+		}
+	}
+	return r.retention.ReportStart(id)
+}
+
+// HoldingQueues returns the queues whose jobs the cluster's limits spare from format 6 on. It works in any format.
+func (r *Replica) HoldingQueues() []record.Consumer { return r.retention.HoldingQueues() }
 
 // Retain replaces Config.Retain, which applies while this node leads. Give every node the same limits. It does not bring
 // deleted records back. It waits for a deletion that is in flight, so that none by the old limits follows.

@@ -9,8 +9,6 @@ import (
 
 	"github.com/logd-io/logd/internal/replica"
 	"github.com/logd-io/logd/internal/replica/leader/dispatch"
-	"github.com/logd-io/logd/internal/replica/state/entry"
-	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/wire/record"
 )
@@ -191,37 +189,30 @@ func TestFinishedJobsWaitForAReportedStart(t *testing.T) {
 	}
 }
 
-func TestANewLeaderKeepsTheStartsThatKafkasClientsMayKnow(t *testing.T) {
+func TestANewLeaderKeepsEveryStartOnceAKafkaClientHasAskedForOne(t *testing.T) {
 	t.Parallel()
 	withSizes(t, 3, func(c *replica.Config) { c.FirstFormat = replica.Format }, func(t *testing.T, c sizedCluster) {
-		config := record.TopicConfig{RetainSize: 105 << 10}
-		c.create("committed", config)
-		c.create("native", config)
-		old := c.leader()
-		create := entry.TopicChange{Op: entry.Create, Name: "configured", Config: config, KafkaSettings: "segment.ms=1000\n"}
-		require.NoError(t, old.r.ChangeKafkaTopic(t.Context(), create))
-		topics := []string{"committed", "configured", "native"}
+		topics := []string{"asked", "other"}
+		for _, topic := range topics {
+			c.create(topic, record.TopicConfig{RetainSize: 105 << 10})
+		}
+		replaceLeader := func() {
+			time.Sleep(2 * time.Second)
+			old := c.leader()
+			require.NoError(t, old.stop())
+			c.fillEach(topics, 100)
+			old.start()
+			c.awaitEqual()
+		}
 		c.fillEach(topics, 100)
-		commit := entry.GroupCommit{Group: "g", Generation: -1, Offsets: []entry.GroupOffset{{Topic: "committed"}}, Time: time.Now().UnixNano()}
-		verdicts, err := old.r.CommitOffsets(t.Context(), commit)
-		require.NoError(t, err)
-		require.Equal(t, []machine.Verdict{machine.Accepted}, verdicts)
+		replaceLeader()
+		require.Equal(t, 200, c.kept(topics...), "a cluster without such clients waits for none")
 
-		time.Sleep(2 * time.Second)
-		require.NoError(t, old.stop())
-		c.fillEach(topics, 100)
-		require.Equal(t, 400, c.kept("committed", "configured"))
-		require.Equal(t, 100, c.kept("native"))
+		c.reportStart("asked")
+		replaceLeader()
+		require.Equal(t, 400, c.kept(topics...))
 		time.Sleep(startEnded)
-		require.Equal(t, 300, c.kept(topics...))
-
-		old.start()
-		c.awaitEqual()
-		require.NoError(t, c.leader().stop())
-		c.leader()
-		time.Sleep(2 * time.Second)
-		c.fillEach(topics, 100)
-		require.Equal(t, 300, c.kept(topics...), "idle clients delay nothing")
+		require.Equal(t, 200, c.kept(topics...))
 	})
 }
 

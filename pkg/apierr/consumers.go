@@ -123,6 +123,22 @@ func (e ConsumerLimit) GRPCStatus() *status.Status {
 	return build(codes.ResourceExhausted, ReasonConsumerLimit, e.Error(), map[string]string{KeyTopic: e.Topic, KeyName: e.Name, KeyLimit: e.Limit})
 }
 
+// JobsLost fails one receive after a queue has yielded jobs, so that its topic would not refuse produces. The next receive works.
+type JobsLost struct {
+	Topic, Queue string
+	Jobs         uint64
+}
+
+func (e JobsLost) Error() string {
+	return fmt.Sprintf("queue %q of topic %q has lost its %d oldest jobs, which would have made the topic refuse produces. A queue yields so after seven days "+
+		"without a worker, or if its creator may only read the topic; keep_unfinished prevents it. Receive again for the remaining jobs", e.Queue, e.Topic, e.Jobs)
+}
+
+// GRPCStatus returns e as a gRPC status.
+func (e JobsLost) GRPCStatus() *status.Status {
+	return build(codes.FailedPrecondition, ReasonJobsLost, e.Error(), map[string]string{KeyTopic: e.Topic, KeyName: e.Queue, KeyJobs: num(e.Jobs)})
+}
+
 // consumerErr returns the typed value of an error about a cursor, a group or a queue, or nil for any other.
 func (i Info) consumerErr() error {
 	topic := i.Topic()
@@ -138,6 +154,9 @@ func (i Info) consumerErr() error {
 		return QueueNotFound{Topic: topic, Queue: name}
 	case ReasonAlreadyDone:
 		return AlreadyDone{Topic: topic, Name: name, Why: i.Metadata[KeyWhy]}
+	case ReasonJobsLost:
+		jobs, _ := i.Uint(KeyJobs)
+		return JobsLost{Topic: topic, Queue: name, Jobs: jobs}
 	case ReasonConsumerLimit:
 		_, why, _ := strings.Cut(i.Message, ": ")
 		return ConsumerLimit{Topic: topic, Name: name, Limit: i.Metadata[KeyLimit], Why: why}

@@ -160,7 +160,10 @@ func (c *comparison) bindings() (changes []entry.MirrorChange) {
 			changes = append(changes, entry.MirrorChange{Op: entry.Bind, Peer: peer, Version: linkTo(c.target, peer).GetVersion()})
 			last = &changes[len(changes)-1]
 		}
-		last.Bindings = append(last.Bindings, p.binding())
+		b := p.binding()
+		// The queues come after the records. Meanwhile the target's limits would delete their jobs.
+		b.AwaitsQueues = len(p.source.GetQueues()) > 0 && len(p.target.GetQueues()) == 0 && c.target.GetFormat() >= entry.Format6
+		last.Bindings = append(last.Bindings, b)
 		if p.state == New && storedStop(p.target) > 0 {
 			last.Consumers = append(last.Consumers, entry.CopiedConsumer{
 				SourceID: p.source.GetId(), Remove: true, Progress: entry.Progress{Consumer: stopOf(p.target)},

@@ -136,12 +136,7 @@ func (m *TopicMeter) Summary() TopicSummary {
 	s := TopicSummary{Enabled: topics.IsEnabled(), Count: topics.CountWholeTopics()}
 	s.Warnings = slices.AppendSeq([]string{}, maps.Values(m.currentWarnings()))
 	slices.Sort(s.Warnings)
-	if t, ok := topics.Space.Holder(); ok {
-		if extent, err := topics.Space.Extent(t); err == nil {
-			s.Holder = topics.ShownName(t.Name)
-			s.Held = extent.Held
-		}
-	}
+	s.Holder, s.Held = topics.Space.Holder()
 	return s
 }
 

@@ -87,7 +87,12 @@ const (
 
 	Tick // makes Time its last tick, if that is still LastTick
 
-	LastAction = Tick
+	// Format 6 adds the following actions on a queue.
+
+	Yield  // drops its jobs below the offset, except leased ones and those scheduled for after Time
+	Report // notes that a worker has learnt at Time of as many yielded jobs as the offset says
+
+	LastAction = Report
 )
 
 // Mark reports to a cursor or a queue what has happened to a record. Clients get it as a token: the `done` token of a

@@ -7,6 +7,7 @@ import (
 	"github.com/logd-io/logd/internal/base/syntax"
 	"github.com/logd-io/logd/internal/replica"
 	"github.com/logd-io/logd/internal/replica/leader/dispatch"
+	"github.com/logd-io/logd/internal/replica/state/jobs"
 	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/wire/record"
@@ -66,23 +67,33 @@ func (e Errors) explainLimit(v machine.Verdict) (limit, why string) {
 	return "", ""
 }
 
-// explainFull names the queue with the most unfinished jobs.
+// explainFull names the queue with the most unfinished and dead jobs.
 func (e Errors) explainFull(topic string) string {
 	t, _ := e.Catalog.Find(topic)
 	full := fmt.Sprintf("topic %q is full: unfinished jobs fill its retain_size of %s", topic, syntax.Size(uint64(t.Config.RetainSize)))
-	const remedy = "raise the size with logd topic set -retain-size"
+	remedy := "raise the size with logd topic set -retain-size"
+	if !t.Config.KeepUnfinished {
+		full = fmt.Sprintf("topic %q is full: its jobs fill its part of the cluster's retain.size, or the spare disk space", topic)
+		remedy = "give the cluster more space, delete a leftover queue"
+	}
 	var largest *machine.Consumer
-	var most uint64
+	var most, mostDead uint64
 	rows, _ := e.Catalog.Select(topic) // a write to a bare name can fail in any partition
 	for _, row := range rows {
 		for _, q := range e.Catalog.Consumers.QueuesOf(row.Name) {
-			if _, n := q.Unfinished(0, row.Next); largest == nil || n > most {
-				largest, most = q, n
+			_, n := q.Unfinished(0, row.Next)
+			if dead := q.Jobs.Summary().Counts[jobs.Dead]; largest == nil || n+dead > most+mostDead {
+				largest, most, mostDead = q, n, dead
 			}
 		}
 	}
-	if largest == nil {
+	switch {
+	case largest == nil && !t.Config.KeepUnfinished:
+		return full + "; its queues are gone, so it accepts produces again within seconds"
+	case largest == nil:
 		return full + ", since all its records wait for a first queue; start a worker, " + remedy + ", or trim jobs that need never run"
+	case mostDead > most:
+		return fmt.Sprintf("%s. Queue %q has %d dead jobs; redrive or cancel them, or %s", full, largest.Name, mostDead, remedy)
 	}
 	lag, _ := e.Catalog.Consumers.Lag(largest, time.Now()) // the refusal stands without the age
 	return fmt.Sprintf("%s. Queue %q has %d, and the oldest has waited for %s; add workers, %s, or purge jobs that need never run",

@@ -85,7 +85,10 @@ func (s *Service) permitWhole(ctx context.Context, name target, actions ...authz
 
 // dispatchCaller converts c to a dispatch.Caller, for a call that may create the named cursor or queue.
 func dispatchCaller(c call.Caller, name target) dispatch.Caller {
-	return dispatch.Caller{Principal: c.Principal, Creator: c.Creator(record.Part{Topic: name.Topic})}
+	return dispatch.Caller{
+		Principal: c.Principal, Creator: c.Creator(record.Part{Topic: name.Topic}),
+		IsReader: name.Queue && !c.Grant.Can(name.Topic, authz.Produce, authz.Manage, authz.Admin),
+	}
 }
 
 // consumerState is a cursor or a queue with its current activity and lag.

@@ -159,7 +159,7 @@ func overwrite[K comparable](dst, src map[K]uint64) {
 func (s *Service) describeTopic(t catalog.Topic, req *nodev1.DescribeRequest, links []machine.Link) (*nodev1.MirrorTopic, error) {
 	copied := record.Offset(req.GetCopied()[t.ID])
 	lowest, err := s.Catalog.Records.Lowest(t)
-	if e := pack.InBucket(err); e != nil && !t.Config.KeepUnfinished && copied >= e.Chunk.Next { // the mirror then only reports it
+	if e := pack.InBucket(err); e != nil && !t.Config.KeepUnfinished && !t.HasPins() && copied >= e.Chunk.Next { // the mirror then only reports it
 		lowest, err = s.Catalog.Records.EstimateLowest(t)
 	}
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/logd-io/logd/internal/base/syntax"
 	"github.com/logd-io/logd/internal/node/server/call"
+	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/internal/wire/recorderr"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -73,11 +74,13 @@ func (s *Service) checkRetained(p *record.Part, delay time.Duration) error {
 	switch {
 	case age <= 0 || delay < age:
 		return nil
-	case p.If != nil:
-		// Even a pinned job loses its key, and a second job could then meet the same condition.
+	case p.If != nil && (p.If.Expect != record.ExpectAbsent || s.Catalog.Format() < entry.Format6):
+		// The condition would not see the pinned job, so a second job could meet it too.
 		remedy = "its key would expire first, even with -keep-unfinished; " + remedy
-	case t.Config.KeepUnfinished:
+	case t.KeepsUnfinished():
 		return nil
+	case !t.Config.HasOwnRetention() && s.Catalog.Format() >= entry.Format6:
+		remedy = "create its queue first, which keeps the job until it is finished"
 	default:
 		// The job would be acknowledged, and then deleted before any worker could receive it.
 		remedy += ", which also has -keep-unfinished"

@@ -100,7 +100,9 @@ func (s *Service) countLosses(ctx context.Context, t catalog.Topic, lowest recor
 	}
 	was := s.ageOf(t.Name, t.Config)
 	age := s.ageOf(t.Name, next)
-	keepsLess := was == 0 || age < was || t.Config.KeepUnfinished && !next.KeepUnfinished
+	after := t.Topic
+	after.Config = next
+	keepsLess := was == 0 || age < was || t.KeepsUnfinished() && !after.KeepsUnfinished()
 	if age == 0 || !keepsLess {
 		return p
 	}
@@ -114,7 +116,7 @@ func (s *Service) countLosses(ctx context.Context, t catalog.Topic, lowest recor
 	}
 	e := expiry{catalog: s.Catalog, topic: t.NoWait(), lowest: lowest, age: age, now: s.Clock()}
 	end := e.firstKept(ctx)
-	if next.KeepUnfinished {
+	if after.KeepsUnfinished() {
 		end = min(end, t.FloorLimit(queues, lowest))
 	} else {
 		for _, q := range queues {
@@ -124,7 +126,7 @@ func (s *Service) countLosses(ctx context.Context, t catalog.Topic, lowest recor
 	}
 	p.RetainSeconds = uint64((age + time.Second - 1) / time.Second)
 	p.Records = uint64(max(end, lowest) - lowest)
-	hasHolesOrPins := t.AllowsHoles() || next.KeepUnfinished && queues.Has(lowest, end)
+	hasHolesOrPins := t.AllowsHoles() || after.SparesJobs() && queues.Has(lowest, end)
 	p.AtMost = e.hasGuessed || p.Records > 0 && hasHolesOrPins
 	return p
 }

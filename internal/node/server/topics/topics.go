@@ -185,11 +185,8 @@ func (s *Service) DeleteTopic(ctx context.Context, req *logv1.DeleteTopicRequest
 		return nil, err
 	}
 	resp := &logv1.DeleteTopicResponse{}
-	if holder, ok := s.Catalog.Space.Holder(); ok && by.CanSee(holder.Name) {
-		if described, err := s.describeTopic(holder); err == nil { // the topic is deleted, with or without this hint
-			described.Name = s.Catalog.ShownName(holder.Name)
-			resp.HoldsMost = described
-		}
+	if holder, _ := s.Catalog.Space.Holder(); holder != "" && by.CanSee(holder) {
+		_, resp.HoldsMost, _ = s.describeNamed(ctx, holder) // the topic is deleted, with or without this hint
 	}
 	return resp, nil
 }

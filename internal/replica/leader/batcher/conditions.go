@@ -43,6 +43,7 @@ func (p *PendingBatch) lookUp() {
 		if isFirst {
 			part.If = new(*part.If)
 			l.Hash = record.HashKey(part.FirstKey())
+			l.SeesPins = part.If.Expect == record.ExpectAbsent
 			if part.If.IsWhole {
 				l.WholeKey = string(part.FirstKey())
 			}

@@ -17,38 +17,33 @@ const SweepInterval = 2 * time.Second
 // dead jobs nor a misspelt queue stop producers.
 const (
 	searchPercent    = 50 // up to here, queues search their backlogs for scheduled jobs
-	evictPercent     = 70 // above this, dead jobs make way
+	crowdedPercent   = 70 // above this, an abandoned queue yields, and one with many dead jobs stops
 	readAheadPercent = 75 // up to here, a receiver passes scheduled jobs that have no rows
-	deadPercent      = 5  // this many dead jobs never make way
-	settledPercent   = 1  // this many rows of settled letters never make way
+	deadPercent      = 5  // this many dead jobs never stop a queue
 )
 
-// Sweep is SweepRows, but reports only dead jobs.
-func (d *Dispatcher) Sweep(ctx context.Context) (from record.Consumer, evicted int) {
-	e := d.SweepRows(ctx)
-	return e.Queue, e.Dead
-}
-
-// SweepRows does what no receiver would: it frees the rows of old dead jobs and of deleted or compacted records, and finds scheduled jobs. It returns
-// what a queue had to forget early. After a failure, the next call tries again. One goroutine at a time may call it.
-func (d *Dispatcher) SweepRows(ctx context.Context) Eviction {
+// Sweep does what no receiver would: it frees the rows of old dead jobs and of deleted or compacted records, and finds scheduled jobs. It returns
+// the queues that have yielded jobs. After a failure, the next call tries again. One goroutine at a time may call it.
+func (d *Dispatcher) Sweep(ctx context.Context) (yielded []record.Consumer) {
 	t := d.current.Load()
 	if t == nil {
-		return Eviction{}
+		return nil
 	}
 	quota := d.topics.JobQuota()
-	isCrowded := quota.Rows > quota.Limit*evictPercent/100
 	var rounds []*round
 	var expiring []*machine.Consumer
-	var dead, settled spareRows
 	searches, holeSearches := maxSearches, maxSearches
-	for _, c := range t.queuesToSweep(isCrowded) {
+	for _, c := range t.queuesToSweep(quota.Rows > quota.Limit*crowdedPercent/100) {
 		searches = t.searchBacklog(ctx, c, searches)
 		holeSearches, _ = t.dropCompacted(ctx, c, holeSearches)
-		if c.JobRows == 0 && !t.mayHaveScheduledBacklog(c) {
+		lacksTime := t.lacksLeaseTime(c)
+		if c.JobRows == 0 && !t.mayHaveScheduledBacklog(c) && !lacksTime {
 			continue
 		}
 		r, err := t.propose(c.Consumer, c.Epoch, func(r *round) {
+			if lacksTime {
+				r.report(0)
+			}
 			if r.hasUnsearchedBacklog() {
 				t.sweeps.Again(c.Topic)
 			}
@@ -56,10 +51,9 @@ func (d *Dispatcher) SweepRows(ctx context.Context) Eviction {
 				return
 			}
 			r.skipDeleted()
-			rows := r.table.Summary()
-			dead.add(r, int(rows.Counts[jobs.Dead]))
-			if !r.dropPassedLetters() { // the count would include rows that are about to go
-				settled.add(r, rows.Settled)
+			r.cancelPlaceholders()
+			if r.yieldRows() {
+				yielded = append(yielded, c.Consumer)
 			}
 			if r.expiredBelow() > 0 {
 				expiring = append(expiring, c)
@@ -77,11 +71,7 @@ func (d *Dispatcher) SweepRows(ctx context.Context) Eviction {
 		_ = r.await(ctx)
 	}
 	t.forgetExpired(ctx, expiring)
-	if !isCrowded {
-		// The rows may have grown meanwhile, but the largest of some queues is not the one that must make way.
-		return Eviction{}
-	}
-	return t.evict(ctx, dead, settled)
+	return yielded
 }
 
 // queuesToSweep returns the queues whose topics are due, or all.
@@ -98,8 +88,7 @@ func (t *term) queuesToSweep(wantsAll bool) (queues []*machine.Consumer) {
 
 // planSweep asks for the next sweep that the queue needs even if neither it nor its topic changes.
 func (r *round) planSweep() {
-	// Settled letters wait for another topic: the cursor and the floor of the dead letters.
-	hasWork := r.skippedFloor != r.Topic.FloorVersion() || r.table.Summary().Settled > 0 || r.mayHaveCompacted()
+	hasWork := r.skippedFloor != r.Topic.FloorVersion() || r.checkedPins < r.restoredPinsEnd() || r.mayHaveCompacted()
 	if hasWork {
 		r.t.sweeps.Again(r.Topic.Name)
 	}
@@ -137,16 +126,6 @@ func (t *term) forgetExpired(ctx context.Context, queues []*machine.Consumer) {
 		}
 		return nil
 	})
-}
-
-// ForgetDead drops about the n oldest dead jobs of a queue, so that they no longer pin their records. It returns their number.
-func (d *Dispatcher) ForgetDead(ctx context.Context, c *machine.Consumer, n int) (count int, _ error) {
-	t := d.current.Load()
-	if t == nil {
-		return 0, d.raft.Refusal()
-	}
-	_, err := t.commit(ctx, c.Consumer, c.Epoch, func(r *round) { count = r.forgetDead(n) })
-	return count, err
 }
 
 // maxSearches is how many rounds of findScheduled one call makes, and of searchHoles.
@@ -225,6 +204,58 @@ func (r *round) skipDeleted() {
 		// A leased or pending job may yet return to a row below the floor. Noting the floor earlier would leave that row
 		// until the floor moves again.
 		r.skippedFloor = r.Topic.FloorVersion()
+	}
+}
+
+// restoredPinsEnd returns the offset below which pinned jobs may have come from a backup or a mirror.
+func (r *round) restoredPinsEnd() record.Offset { return min(r.Consumer.BacklogEnd, r.Topic.Pins.To) }
+
+// cancelPlaceholders reads some more of the restored pinned jobs, and ends those that have a placeholder. A backup gives one to
+// a job whose record was compacted before a sweep had ended it. No receiver would notice that until the job is due.
+func (r *round) cancelPlaceholders() {
+	end := r.restoredPinsEnd()
+	at := max(r.checkedPins, r.Topic.Pins.From)
+	hasFound := false
+	for read := 0; read < maxResponseBytes && r.hasSpace(2); {
+		j := r.firstWaiting(at, end)
+		if j.Offset >= end {
+			at = max(at, end)
+			break
+		}
+		rec, err := r.q.records.read(r.t.topics, r.Topic, j.Offset)
+		if err != nil {
+			break
+		}
+		if rec.isErased() {
+			hasFound = true
+			r.cancelLost(&j)
+		}
+		at = j.Offset + 1
+		read += record.SizeInBatch(len(rec.data))
+	}
+	if !hasFound { // a Cancel may be lost, so the next sweep looks again
+		r.checkedPins = at
+	}
+}
+
+// firstWaiting returns the first scheduled, delayed or dead job in [from, end), or one at end.
+func (r *round) firstWaiting(from, end record.Offset) jobs.Job {
+	first := jobs.Job{Offset: end}
+	for _, s := range [...]jobs.State{jobs.Scheduled, jobs.Delayed, jobs.Dead} {
+		if j, ok := r.table.First(s, from); ok && j.Offset < first.Offset {
+			first = j
+		}
+	}
+	return first
+}
+
+// cancelLost ends a job without a record, unless a receiver is about to.
+func (r *round) cancelLost(j *jobs.Job) {
+	if r.pending[j.Offset] == 0 {
+		m := r.mark(record.Cancel, j.Offset)
+		m.Attempt = j.Attempt() // so that no receiver picks it meanwhile
+		m.Expired = j.State != jobs.Dead
+		r.add(m)
 	}
 }
 

@@ -175,7 +175,7 @@ func (e *evictor) mayOutlive(k *pack.Chunk, deadline time.Time) bool {
 func (e *evictor) ageOf(topic uint64) time.Duration {
 	t, err := e.Catalog.FindID(topic)
 	switch {
-	case err != nil, t.Config.KeepUnfinished, t.HasPins():
+	case err != nil, t.SparesJobs():
 		return 0
 	case t.Config.HasOwnRetention():
 		return t.Config.RetainAge

@@ -66,8 +66,8 @@ func (a *ageCuts) round(ctx context.Context, b basis, now clock.Time, blocked []
 	}
 }
 
-// followsFloorOfAge reports whether the common floor of t's age deletes records of t. It does not if t is empty, has
-// keep_unfinished, or is a dead-letter topic under the cluster's age, to which the cutter applies dead_age.
+// followsFloorOfAge reports whether the common floor of t's age deletes records of t. It does not if t is empty, spares
+// jobs, or is a dead-letter topic under the cluster's age, to which the cutter applies dead_age.
 func followsFloorOfAge(c *catalog.Catalog, t *catalog.Topic) bool {
 	age := t.FloorKey().Age
 	return t.HasRecords() && (age > 0 || age == 0 && DeadAge(c, t.Name) == 0)

@@ -94,7 +94,7 @@ func checkTopicSize(c *catalog.Catalog, t catalog.Topic, floor record.Position) 
 }
 
 // checkClusterSize returns nil if the cuts are necessary to stay within the cluster's size. shared holds the partitions
-// that count towards that size.
+// that count towards that size. fresh is what each whole topic has from its first fresh job on, and rest what jobs leave of the size.
 //
 // It measures what the topics would keep if each cut left one more batch or chunk, and makes two checks. First, that
 // total must exceed the cluster's size, or the cuts delete too much.
@@ -103,8 +103,11 @@ func checkTopicSize(c *catalog.Catalog, t catalog.Topic, floor record.Position) 
 // as the level (see pool). If all topics were cut to that level, they must still fill the part of the cluster's size
 // that is not set aside for the newest records and for dead letters. For example, with a size of 24 GiB, a cut down to
 // 1 GiB passes only if about 13 topics are that large, since the newest records may take 11 GiB more.
-func (x *planning) checkClusterSize(shared []*catalog.Topic, cuts []entry.Cut) error {
-	size := x.Bytes
+func (x *planning) checkClusterSize(shared []*catalog.Topic, cuts []entry.Cut, rest int64, fresh map[string]int64) error {
+	size := rest
+	for _, bytes := range fresh {
+		size += bytes
+	}
 	floors := make(map[uint64]record.Position, len(shared))
 	for _, t := range shared {
 		floors[t.ID] = t.Floor
@@ -126,15 +129,16 @@ func (x *planning) checkClusterSize(shared []*catalog.Topic, cuts []entry.Cut) e
 		}
 		hasLetters[name] = hasLetters[name] || x.deadAges[t.ID] > 0
 	}
-	var total, levelled, lettersAbove int64
+	var total, levelled, lettersAbove, freshAbove int64
 	for name, bytes := range kept {
 		total += bytes
 		levelled += min(bytes, level)
+		freshAbove += max(fresh[name]-level, 0)
 		if hasLetters[name] {
 			lettersAbove += max(bytes-level, 0)
 		}
 	}
-	setAside := max(size/2-level, 0) + min(lettersAbove, max(size/4-level, 0))
+	setAside := max(rest/2-level, 0) + min(lettersAbove, max(rest/4-level, 0)) + freshAbove
 	// A chunk's size includes its share of the run's index. The plan and this check round that share differently, so
 	// allow for a difference of a 64th.
 	limit := size - size/64

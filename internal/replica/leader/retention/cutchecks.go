@@ -23,6 +23,10 @@ func (e *Enforcer) checkedEntries(ctx context.Context, cuts []entry.Cut) (entrie
 		case errors.Is(err, catalog.ErrNotFound):
 		case err != nil:
 			return nil, err
+		case pinsJobs(&t):
+			if data := pinningEntry(e.cfg.Catalog, t, cut); data != nil {
+				entries = append(entries, data)
+			}
 		case t.HasPartitionedKeys():
 			cut.Floor = min(cut.Floor, t.Position)
 			base := record.BaseTopic(t.Name)

@@ -27,6 +27,8 @@ type Planner struct {
 	Limits
 	// LogBytes returns the size of the segment that has a position, plus that of all later segments.
 	LogBytes func(from record.Position) int64
+	// PinnedBytes is what the jobs below their topics' floors take of the cluster's size.
+	PinnedBytes int64
 	// Expired returns the position below which records are older than an age.
 	Expired func(age time.Duration) (record.Position, error)
 	// IsExempt names topics to leave alone, as if they did not exist.
@@ -114,7 +116,7 @@ func (p *Planner) decide(ctx context.Context, topics iter.Seq2[catalog.Topic, er
 	}
 	if withPool {
 		cuts := shared.shrink(ctx)
-		if len(cuts) > 0 && x.passes(x.checkClusterSize(shared.topics(), cuts)) {
+		if len(cuts) > 0 && x.passes(x.checkClusterSize(shared.topics(), cuts, shared.rest, shared.freshBytes())) {
 			x.Cuts = append(x.Cuts, cuts...)
 		}
 	}
@@ -126,8 +128,8 @@ func (x *planning) applyOwnLimits(t *catalog.Topic) (isShared bool) {
 	floor := t.Floor
 	isUnsettled := false
 	switch {
-	case t.Config.KeepUnfinished, t.HasPins():
-		// A cut knows nothing of jobs, so it would delete the unfinished ones. A keeper handles these topics.
+	case t.Config.KeepUnfinished, t.Pins.IsFilling:
+		// A keeper handles these topics.
 	case x.IsExempt(t.Name):
 		isUnsettled = true
 	case t.Config.RetainSize > 0 && countsPacked(x.Catalog, t):
@@ -175,6 +177,11 @@ func (x *planning) passes(check error) bool {
 
 // cut adds a cut to the plan, and raises the floor in t to match. It does nothing if the floor is already that high.
 func (x *planning) cut(t *catalog.Topic, floor record.Position) {
+	if floor > t.Floor && pinsJobs(t) {
+		limit, err := cutLimit(x.Catalog, *t)
+		x.note(err)
+		floor = min(floor, limit)
+	}
 	if floor > t.Floor {
 		t.Floor = floor
 		x.Cuts = append(x.Cuts, entry.Cut{Topic: t.ID, Floor: floor, Config: t.Config})

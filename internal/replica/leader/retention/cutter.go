@@ -39,6 +39,7 @@ type cutter struct {
 type poolInputs struct {
 	version  uint64
 	logBytes int64
+	pinned   int64
 }
 
 func newCutter(l leader) *cutter {
@@ -47,7 +48,7 @@ func newCutter(l leader) *cutter {
 
 func (e *Enforcer) planner(limits Limits, now clock.Time, isExempt func(name string) bool) *Planner {
 	return &Planner{
-		Catalog: e.cfg.Catalog, Limits: limits, IsExempt: isExempt, LogBytes: e.logBytesFrom,
+		Catalog: e.cfg.Catalog, Limits: limits, IsExempt: isExempt, LogBytes: e.logBytesFrom, PinnedBytes: e.pinnedBytes.Load(),
 		Expired: func(age time.Duration) (record.Position, error) {
 			return e.checkedFloor(&Policy{Limits: Limits{Age: age}}, 0, now)
 		},
@@ -123,7 +124,7 @@ func (c *cutter) plan(ctx context.Context, b basis, now clock.Time) (plan Plan, 
 		return isOutdated
 	})
 	// The inputs are read before the plan, which may miss what changes meanwhile.
-	inputs := poolInputs{c.cfg.Catalog.Version(), c.logBytesFrom(0)}
+	inputs := poolInputs{c.cfg.Catalog.Version(), c.logBytesFrom(0), planner.PinnedBytes}
 	isPoolDue := inputs != c.fitting && planner.canExceed()
 	due := c.agenda.Due(now.Now, nil)
 	if !isPoolDue && len(due) == 0 {

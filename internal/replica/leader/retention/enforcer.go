@@ -47,14 +47,16 @@ type Config struct {
 	// block in a configuration file would keep more of its records than its current configuration does. Retention
 	// deletes nothing of such a topic.
 	Outdated func() map[string]record.TopicConfig
-	// ForgetDead drops up to n of a queue's oldest dead jobs, and returns how many.
-	ForgetDead func(ctx context.Context, queue *machine.Consumer, n int) (int, error)
+	// Yield drops a queue's jobs below an offset, and tells its next worker.
+	Yield func(ctx context.Context, queue *machine.Consumer, before record.Offset) error
 	// CheckCuts is catalog.Keys.CheckCuts, but first saves the tombstones that other partitions still need.
 	CheckCuts func(ctx context.Context, base string, floors map[uint64]record.Position, until time.Time) (*entry.CutCheck, error)
 	// FlushTo asks the packer to pack the records below a position.
 	FlushTo func(record.Position)
 	// SpareBytes returns the disk space that nothing else needs. If it is nil, no record waits for a reader; see ReportStart.
 	SpareBytes func() uint64
+	// DiskBytes returns the free space above the reserve, which bounds the jobs past their age. If it is nil, nothing does.
+	DiskBytes func() uint64
 
 	Logger     hclog.Logger
 	Registerer prometheus.Registerer
@@ -67,6 +69,8 @@ type Enforcer struct {
 	metrics    metrics
 	refusalLog rate.Sometimes
 	starts     *starts
+	// pinnedBytes is what pinned jobs take of the cluster's size, by the keepers' last round.
+	pinnedBytes atomic.Int64
 	// limitRounds counts the rounds of Run, and keeperRounds those of keepUnfinished, so that tests can wait for them.
 	limitRounds, keeperRounds atrest.Loop
 
@@ -112,7 +116,7 @@ func (e *Enforcer) Run(ctx context.Context, n lead.Node) {
 	l := leader{Enforcer: e, node: n}
 	e.noteFollowing()
 	var wg sync.WaitGroup
-	// Topics with keep_unfinished get their own goroutine. A plan of cuts may take seconds, and a topic that is full
+	// Topics that spare jobs get their own goroutine. A plan of cuts may take seconds, and a topic that is full
 	// must begin to refuse produces sooner than that.
 	wg.Go(func() { l.keepUnfinished(ctx) })
 	defer wg.Wait()
@@ -132,7 +136,7 @@ func (e *Enforcer) Run(ctx context.Context, n lead.Node) {
 		}
 		b := basis{term: term, limits: e.agreedLimits()}
 		now := n.Now()
-		l.beginTerm(term, now.Now)
+		l.beginTerm(term)
 		e.starts.divide(e.spareBytes())
 		blocked := byAge.round(ctx, b, now)
 		singly.round(ctx, b, now, blocked)
@@ -144,7 +148,7 @@ func (e *Enforcer) Run(ctx context.Context, n lead.Node) {
 
 // Loops returns the loops that a test awaits until retention is at rest.
 func (e *Enforcer) Loops() atrest.Loops {
-	return atrest.Loops{"retention": &e.limitRounds, "retention with keep_unfinished": &e.keeperRounds}
+	return atrest.Loops{"retention": &e.limitRounds, "retention that spares jobs": &e.keeperRounds}
 }
 
 func (e *Enforcer) spareBytes() uint64 {

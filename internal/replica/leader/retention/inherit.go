@@ -1,16 +1,12 @@
 package retention
 
-import (
-	"time"
-
-	"github.com/logd-io/logd/internal/replica/store/catalog"
-)
+import "github.com/logd-io/logd/internal/replica/state/entry"
 
 // beginTerm prepares the first deletion of a term. Each loop calls it before each round.
 //
 // Reports of starts live in the leader's memory, so a new leader does not know those of the last one. It treats the start of
-// each partition that Kafka's clients have used lately as just reported.
-func (l leader) beginTerm(term uint64, now time.Time) {
+// every partition as just reported, unless no Kafka client has ever asked for one.
+func (l leader) beginTerm(term uint64) {
 	l.termMu.Lock()
 	defer l.termMu.Unlock()
 	if term <= l.term {
@@ -20,8 +16,11 @@ func (l leader) beginTerm(term uint64, now time.Time) {
 	l.starts.forgetDecisions()
 	l.starts.divide(l.spareBytes())
 	c := l.cfg.Catalog
-	for _, t := range usedByKafka(c, now.Add(-startLifetime).UnixNano()) {
-		if !t.HasRecords() {
+	if c.Format() >= entry.Format6 && !c.HasReportedStarts() { // older formats do not tell
+		return
+	}
+	for t, err := range c.All() {
+		if err != nil || !t.HasRecords() {
 			continue
 		}
 		// Skip a partition whose first record was appended in this term. It was empty before, so no earlier leader can
@@ -36,32 +35,4 @@ func (l leader) beginTerm(term uint64, now time.Time) {
 func (e *Enforcer) noteFollowing() {
 	e.followedAt.Store(e.cfg.Clock.Now().UnixNano())
 	e.starts.forgetDecisions()
-}
-
-// usedByKafka guesses which partitions Kafka's clients have read since a time, in unix ns. It returns those in which an
-// active consumer group has a cursor. A reader without a group leaves no trace, so it also returns the partitions that
-// have Kafka's settings and were written since that time.
-func usedByKafka(c *catalog.Catalog, since int64) (used []catalog.Topic) {
-	for g := range c.Consumers.GroupsFrom("") {
-		if g.MemberCount == 0 && g.ActiveAt < since {
-			continue
-		}
-		for _, cursor := range c.Consumers.CursorsNamed(g.Name) {
-			if t, err := c.Find(cursor.Topic); err == nil {
-				used = append(used, t)
-			}
-		}
-	}
-	for first, err := range c.All() {
-		if err != nil || first.KafkaSettings == "" {
-			continue
-		}
-		partitions, _ := c.Rows(first.Name) // a topic that was deleted meanwhile has none
-		for _, t := range partitions {
-			if t.LastWrite >= since {
-				used = append(used, t)
-			}
-		}
-	}
-	return used
 }

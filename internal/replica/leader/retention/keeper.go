@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"math"
-	"slices"
 	"time"
 
 	"github.com/logd-io/logd/internal/base/clock"
@@ -25,19 +24,26 @@ const (
 	maxKeepStep = time.Minute
 	// After measuring a topic, the leader waits keepRest times as long as that took before it measures the topic again.
 	keepRest = 10
+	// Without keep_unfinished, only topics that are at least this full have metrics. Thousands may have a queue.
+	minReportedRatio = 0.5
 )
 
-// keeper applies retention to one topic with keep_unfinished, for one term. It raises the floor past finished jobs,
-// while unfinished and dead jobs pin their records below the floor. It also marks the topic as full when unfinished
-// jobs fill its retain_size. The state machine checks each proposed floor again.
+// keeper applies retention to one partition that spares jobs, for one term. It raises the floor past finished jobs, while
+// unfinished and dead jobs pin their records below the floor. It also measures those jobs, by which the topic may be full.
+// The state machine checks each proposed floor again.
+//
+// The keeper applies every age, and the size of a topic with keep_unfinished. The cutter applies the other sizes.
 type keeper struct {
 	leader
-	topic                        catalog.Topic
-	unfinished, withDead, pinned catalog.JobSizer
-	byAge                        Policy // for offsetPastFuture, whose search may take several checks
+	topic                       catalog.Topic
+	held, pinned, firm, overdue catalog.JobSizer // each remembers the chunks of one measurement
+	byAge                       Policy           // for offsetPastFuture, whose search may take several checks
 
 	checked                      keepInputs
 	agedAt, restUntil, fullSince time.Time
+	holding                      holding // zero with keep_unfinished
+	storedShare                  float64 // what the disk stores of a byte of its records
+	hasMetrics                   bool
 
 	// These say when the topic needs a check although it has not changed.
 	isSettled    bool      // the last call of check has left no work
@@ -49,35 +55,39 @@ type keeper struct {
 // keepInputs is the state that a check depends on, besides the time. While it stays the same, only a record's age can
 // make another check necessary.
 type keepInputs struct {
-	topic  machine.Topic
-	limits Limits
-	jobs   uint64 // a sum over the queues
+	topic      machine.Topic
+	limits     Limits
+	sharesSize bool   // its jobs count towards the cluster's size
+	jobs       uint64 // a sum over the queues
 }
 
 // keepSurvey is a topic's state at one check.
 type keepSurvey struct {
-	queues       jobs.Tables    // frozen
+	consumers    []*machine.Consumer
+	queues       jobs.Tables    // their jobs, frozen
 	floor, limit entry.Boundary // the floor may rise up to limit
-	// These are sizes of records, in bytes. held is what retention cannot delete: the records of unfinished jobs, and
-	// all records from limit on. dead is what only dead jobs keep below limit. pinned is what jobs keep below the
-	// floor, and readable is everything from the floor on.
-	held, dead, pinned, readable uint64
+	// These are sizes of records, in bytes, once measure has run. held is what retention cannot delete: the records of
+	// unfinished and dead jobs, and all records from limit on. pinned is what jobs keep below the floor, and readable is
+	// everything from the floor on.
+	held, pinned, readable uint64
 }
 
 // check measures the topic and applies the limits. It does nothing if neither the topic nor its queues have changed,
 // and no check by age is due.
-func (k *keeper) check(ctx context.Context, limits Limits, now clock.Time) error {
+func (k *keeper) check(ctx context.Context, b basis, in keepInputs, now clock.Time) error {
 	t := &k.topic
+	limits := in.limits
 	queues := k.cfg.Catalog.Consumers.QueuesOf(k.topic.Name)
-	in := keepInputs{topic: t.Topic, limits: limits}
+	in.topic = t.Topic
 	for _, q := range queues {
 		s := q.Jobs.Summary()
 		in.jobs += q.Epoch + s.Sum + uint64(s.Next)
 	}
 	began := time.Now()
-	isAgeDue := limits.Age > 0 && (k.isWaiting || began.Sub(k.agedAt) >= keepStep(limits.Age))
-	// A full topic is checked even without a change, since its flag may be waiting for minFullTime.
-	needsCheck := in != k.checked || t.IsFull || k.isWaiting || isAgeDue && t.HasRecords()
+	// A topic that is full by its age is measured each time, so that it accepts produces as soon as its workers catch up.
+	isAgeDue := limits.Age > 0 && (k.isWaiting || t.IsFull && k.holding.overdue.all > 0 || began.Sub(k.agedAt) >= keepStep(limits.Age))
+	// A full topic is checked even without a change, since its flag may be waiting for minFullTime, or a queue be abandoned.
+	needsCheck := in != k.checked || t.IsFull || k.isWaiting || isAgeDue && (t.HasRecords() || t.HasPins())
 	k.isSettled = !needsCheck
 	k.expiresAt = time.Time{} // after a jump of the clock, the record at the floor may be from the future
 	if !needsCheck || t.Pins.IsFilling || began.Before(k.restUntil) {
@@ -89,32 +99,44 @@ func (k *keeper) check(ctx context.Context, limits Limits, now clock.Time) error
 		limits.Age = 0
 	}
 	s, err := k.survey(queues)
+	if err == nil && t.Config.KeepUnfinished {
+		k.holding = holding{}
+		err = k.measure(s)
+	} else if err == nil {
+		err = k.measureHolding(s, in, isAgeDue, now)
+	}
 	k.restUntil = began.Add(keepRest * time.Since(began))
 	if err != nil {
 		return err
 	}
-	flagErr := k.setFull(ctx, s)
-	floorErr := k.raiseFloor(ctx, s, limits, now)
-	deadErr := k.forgetDead(ctx, s, uint64(limits.Bytes), queues)
-	err = errors.Join(flagErr, floorErr, deadErr)
-	if err == nil { // after a failure, an idle topic would never be checked again
-		k.checked = in
-		k.isSettled = true
-		k.hasExpirable = s.floor.Offset < s.limit.Offset
+	err = errors.Join(k.compareWithOwnSize(ctx, s), k.raiseFloor(ctx, b, s, limits, now))
+	if err != nil { // an idle topic would otherwise never be checked again
+		return err
 	}
-	return err
+	k.checked = in
+	k.isSettled = true
+	k.hasExpirable = s.floor.Offset < s.limit.Offset
+	return nil
 }
 
 func keepStep(age time.Duration) time.Duration { return min(age/100, maxKeepStep) }
 
-func (k *keeper) ownLimits() Limits {
-	return Limits{Age: k.topic.Config.RetainAge, Bytes: k.topic.Config.RetainSize}
+// limitsUnder returns the limits that the keeper applies, given the cluster's.
+func (k *keeper) limitsUnder(cluster Limits) Limits {
+	switch c := k.topic.Config; {
+	case c.KeepUnfinished:
+		return Limits{Age: c.RetainAge, Bytes: c.RetainSize}
+	case c.HasOwnRetention():
+		return Limits{Age: c.RetainAge}
+	case cluster.Age == 0:
+		return Limits{}
+	}
+	return Limits{Age: max(cluster.Age, DeadAge(k.cfg.Catalog, k.topic.Name))}
 }
 
 // nextCheck returns when to call check again if the topic and its queues stay as they are. The zero time means the next
 // round. isNeeded is false if only a change can make a check necessary.
-func (k *keeper) nextCheck(now clock.Time) (at time.Time, isNeeded bool) {
-	limits := k.ownLimits()
+func (k *keeper) nextCheck(limits Limits, now clock.Time) (at time.Time, isNeeded bool) {
 	switch {
 	case !k.isSettled, k.topic.IsFull, k.isWaiting:
 		return time.Time{}, true
@@ -140,72 +162,96 @@ func (k *keeper) noteExpiry(floor record.Offset, age time.Duration) {
 }
 
 func (k *keeper) survey(queues []*machine.Consumer) (_ *keepSurvey, err error) {
-	c := k.cfg.Catalog
 	t := k.topic
-	s := &keepSurvey{floor: entry.Boundary{Position: t.Floor}}
+	s := &keepSurvey{consumers: queues, floor: entry.Boundary{Position: t.Floor}}
 	for _, q := range queues {
 		s.queues = append(s.queues, q.Jobs.Clone())
 	}
-	s.floor.Offset, err = c.Records.Lowest(t)
+	s.floor.Offset, err = k.cfg.Catalog.Records.Lowest(t)
 	if err != nil {
 		return nil, err
 	}
-	s.limit, err = k.boundaryAt(t.FloorLimit(s.queues, s.floor.Offset))
-	if err != nil {
-		return nil, err
+	stopping := s.queues
+	if t.ExpiresJobs() && len(queues) > 0 { // no fresh job stops its own age
+		stopping = jobs.Tables{jobs.New(t.Next)}
 	}
-	var errs [5]error
+	s.limit, err = k.boundaryAt(t.FloorLimit(stopping, s.floor.Offset))
+	return s, err
+}
+
+// measure adds the sizes to a survey.
+func (k *keeper) measure(s *keepSurvey) error {
+	c := k.cfg.Catalog
+	t := k.topic
+	var errs [4]error
 	var fresh uint64
 	s.readable, errs[0] = c.Space.BytesFrom(t, t.Floor)
 	fresh, errs[1] = c.Space.BytesFrom(t, s.limit.Position)
-	s.held, errs[2] = k.unfinished.BytesBelow(c, t, s.queues, s.limit.Offset)
+	s.held, errs[2] = k.held.BytesBelow(c, t, s.queues, s.limit.Offset)
 	s.pinned, errs[3] = k.pinned.BytesBelow(c, t, s.queues, s.floor.Offset)
-	if slices.ContainsFunc(s.queues, func(q *jobs.Table) bool { return q.Summary().Counts[jobs.Dead] > 0 }) {
-		s.dead, errs[4] = k.withDead.BytesBelow(c, t, s.queues, s.limit.Offset)
-		s.dead -= min(s.held, s.dead)
-	}
 	s.held += fresh
-	return s, errors.Join(errs[:]...)
+	return errors.Join(errs[:]...)
 }
 
-func (k *keeper) boundaryAt(offset record.Offset) (b entry.Boundary, err error) {
-	b = entry.Boundary{Position: k.topic.PositionAfter, Offset: offset}
-	if offset < k.topic.Next {
-		b.Position, _, err = k.cfg.Catalog.Records.Locate(k.topic, offset)
-	}
-	return b, err
+func (k *keeper) boundaryAt(offset record.Offset) (entry.Boundary, error) {
+	return boundaryAt(k.cfg.Catalog, k.topic, offset)
 }
 
-// setFull marks the topic as full, or clears that mark, by comparing the bytes that retention cannot delete with
-// retain_size. It also updates the metrics.
-func (k *keeper) setFull(ctx context.Context, s *keepSurvey) error {
+// compareWithOwnSize decides whether a topic with keep_unfinished is full.
+func (k *keeper) compareWithOwnSize(ctx context.Context, s *keepSurvey) error {
 	t := &k.topic
-	var ratio, full float64
+	if !t.Config.KeepUnfinished {
+		return nil
+	}
+	var ratio float64
 	if t.Config.RetainSize > 0 && !t.IsCopy() { // a copy takes whatever its source has
 		ratio = float64(s.held) / float64(t.Config.RetainSize)
 	}
-	if t.IsFull {
-		full = 1
+	var why string
+	if ratio >= 1 {
+		why = "its jobs fill its retain_size"
 	}
-	k.metrics.ratio.WithLabelValues(t.Name).Set(ratio)
-	k.metrics.full.WithLabelValues(t.Name).Set(full)
+	return k.setFull(ctx, why, ratio)
+}
+
+// setFull marks the topic as full for a reason, or clears that mark if there is none. It also updates the metrics.
+func (k *keeper) setFull(ctx context.Context, why string, ratio float64) error {
+	t := &k.topic
+	if t.Config.KeepUnfinished || t.IsFull || ratio >= minReportedRatio {
+		var full float64
+		if t.IsFull {
+			full = 1
+		}
+		k.metrics.ratio.WithLabelValues(t.Name).Set(ratio)
+		k.metrics.full.WithLabelValues(t.Name).Set(full)
+		k.hasMetrics = true
+	} else {
+		k.dropMetrics()
+	}
 	switch {
-	case ratio >= 1 && !t.IsFull:
-		k.cfg.Logger.Warn("a topic refuses produces, since unfinished jobs fill its retain_size; add workers, raise the size, or purge jobs that need never run",
-			"topic", t.Name, "retain_size", t.Config.RetainSize)
+	case why != "" && !t.IsFull:
+		k.cfg.Logger.Warn("a topic refuses produces; add workers, raise the size, or end the jobs that need never run", "topic", t.Name, "why", why)
 		defer func() { k.fullSince = time.Now() }()
 		return k.commit(ctx, entry.Keep{Op: entry.SetFull})
-	case ratio < 1 && t.IsFull && time.Since(k.fullSince) >= minFullTime:
+	case why == "" && t.IsFull && time.Since(k.fullSince) >= minFullTime:
 		k.cfg.Logger.Info("a full topic accepts produces again", "topic", t.Name)
 		return k.commit(ctx, entry.Keep{Op: entry.ClearFull})
 	}
 	return nil
 }
 
+func (k *keeper) dropMetrics() {
+	if k.hasMetrics {
+		k.metrics.ratio.DeleteLabelValues(k.topic.Name)
+		k.metrics.full.DeleteLabelValues(k.topic.Name)
+		k.hasMetrics = false
+	}
+}
+
 // raiseFloor raises the floor as far as the limits on size and age ask, which deletes the records of finished jobs. If
 // no job is left in the topic's range of pinned records, it proposes an entry even for an unchanged floor, to clear
 // that range.
-func (k *keeper) raiseFloor(ctx context.Context, s *keepSurvey, limits Limits, now clock.Time) error {
+func (k *keeper) raiseFloor(ctx context.Context, b basis, s *keepSurvey, limits Limits, now clock.Time) error {
 	t := k.topic
 	offset, err := k.offsetWithin(s, uint64(limits.Bytes))
 	if err == nil {
@@ -220,7 +266,7 @@ func (k *keeper) raiseFloor(ctx context.Context, s *keepSurvey, limits Limits, n
 	offset = min(offset, s.limit.Offset) // beyond the limit lie jobs that no queue could pin
 	// The floor must not pass a tombstone that has yet to end a job (K3). That bound is applied here and not in the
 	// survey. There, the records that only wait for compaction would count as held, and could make the topic full.
-	offset = min(offset, t.TombstoneLimit(s.queues, s.floor.Offset))
+	offset = min(offset, t.TombstoneLimit(k.jobsAfter(s, offset), s.floor.Offset))
 	offset, err = k.admit(s, offset)
 	if err != nil {
 		return err
@@ -241,7 +287,32 @@ func (k *keeper) raiseFloor(ctx context.Context, s *keepSurvey, limits Limits, n
 	if _, isOutdated := k.cfg.Outdated()[t.Name]; isOutdated && offset > s.floor.Offset {
 		return lead.ErrOutdatedPlan // a topic block was reloaded during the survey
 	}
-	return k.commit(ctx, entry.Keep{Op: entry.RaiseFloor, From: s.floor, To: to, Checked: check})
+	raise := func(ctx context.Context) error {
+		return k.commit(ctx, entry.Keep{Op: entry.RaiseFloor, From: s.floor, To: to, Checked: check})
+	}
+	if t.Config.HasOwnRetention() || offset == s.floor.Offset { // the entry carries all that it rests on
+		return raise(ctx)
+	}
+	return k.whileCurrent(ctx, b, func(ctx context.Context) error {
+		if k.limitsUnder(b.limits).Age > limits.Age { // a queue has raised its dead_age
+			return lead.ErrOutdatedPlan
+		}
+		return raise(ctx)
+	})
+}
+
+// jobsAfter returns the jobs that are left once the floor has reached an offset.
+func (k *keeper) jobsAfter(s *keepSurvey, offset record.Offset) jobs.Tables {
+	if !k.topic.ExpiresJobs() || !k.topic.HasKeys() { // without keys, no caller needs the difference
+		return s.queues
+	}
+	var left jobs.Tables
+	for _, q := range s.queues {
+		q = q.Clone()
+		q.Expire(s.floor.Offset, offset, math.MaxInt)
+		left = append(left, q)
+	}
+	return left
 }
 
 // admit returns how far the floor may rise towards an offset without passing a reported start.
@@ -340,53 +411,22 @@ func (k *keeper) offsetWithin(s *keepSurvey, size uint64) (record.Offset, error)
 	return k.cfg.Catalog.Records.OffsetFrom(k.topic, position)
 }
 
-// forgetDead drops the oldest dead jobs if the topic would exceed its size even without any finished job. That unpins
-// their records. Their dead letters stay in the dead-letter topic.
-func (k *keeper) forgetDead(ctx context.Context, s *keepSurvey, size uint64, queues []*machine.Consumer) error {
-	isTooLarge := size > 0 && s.held+s.dead > size
-	if !isTooLarge || s.dead == 0 || k.topic.IsCopy() { // the jobs of a copy must stay equal to those of its source
-		return nil
-	}
+// whileCurrent calls f unless the cluster's limits, the topic's settings or its block have changed since the round began. The
+// leader must compare them here, because f's entries do not carry them (I36).
+func (k *keeper) whileCurrent(ctx context.Context, b basis, f func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
 	defer cancel()
-	share := min(float64(s.held+s.dead-size)/float64(s.dead), 1)
-	for i, q := range queues {
-		var dead float64
-		for j := range s.queues[i].Rows(jobs.Dead, 0) {
-			if j.Offset < s.limit.Offset {
-				dead++
-			}
-		}
-		n, err := k.forgetOldest(ctx, q, int(math.Ceil(dead*share)))
-		if err != nil {
-			return err
-		}
-		if n > 0 {
-			k.cfg.Logger.Warn("a queue forgets its oldest dead jobs early; their letters remain. Redrive or cancel dead jobs, or raise the topic's retain_size",
-				"topic", q.Topic, "queue", q.Name, "jobs", n)
-		}
-	}
-	return nil
-}
-
-// forgetOldest drops a queue's n oldest dead jobs, unless the topic's settings have changed since the survey. The
-// leader must compare the settings here, because the entry does not carry them (I36).
-func (k *keeper) forgetOldest(ctx context.Context, q *machine.Consumer, n int) (count int, _ error) {
-	err := k.settled(ctx, func() error {
+	return k.settled(ctx, func() error {
 		t, err := k.cfg.Catalog.FindID(k.topic.ID)
 		if err != nil {
 			return err
 		}
 		_, isOutdated := k.cfg.Outdated()[t.Name]
-		if isOutdated || t.Config != k.topic.Config {
+		if isOutdated || t.Config != k.topic.Config || !k.isCurrent(b) {
 			return lead.ErrOutdatedPlan
 		}
-		// Wait for the outcome even if ctx ends. Otherwise the lock would be released with the entry still queued, and
-		// the jobs could be dropped after a change of the settings that keeps them.
-		count, err = k.cfg.ForgetDead(context.WithoutCancel(ctx), q, n)
-		return err
+		return f(ctx)
 	})
-	return count, err
 }
 
 func (k *keeper) commit(ctx context.Context, change entry.Keep) error {

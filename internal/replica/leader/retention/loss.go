@@ -57,6 +57,10 @@ func (e *Enforcer) TopicFloors(ctx context.Context, to Limits, isExempt func(nam
 		case whole.Records() == 0 || DeadAge(e.cfg.Catalog, t.Name) > 0:
 			return max(t.Floor, cuts[t.ID])
 		}
+		if pinsJobs(&t) {
+			limit, _ := cutLimit(e.cfg.Catalog, t) // with an error, the result is too low
+			return max(t.Floor, cuts[t.ID], min(whole.To, limit))
+		}
 		return max(t.Floor, cuts[t.ID], whole.To)
 	}, err
 }

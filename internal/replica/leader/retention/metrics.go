@@ -5,7 +5,7 @@ import "github.com/prometheus/client_golang/prometheus"
 type metrics struct {
 	paused         prometheus.Gauge
 	moves, refused prometheus.Counter
-	// These have a series for each topic with keep_unfinished, while this node leads.
+	// These have a series for each topic with keep_unfinished, and for others with many jobs, while this node leads.
 	ratio, full *prometheus.GaugeVec
 }
 
@@ -24,9 +24,9 @@ func newMetrics(reg prometheus.Registerer) metrics {
 		refused: counter("logd_replica_retention_refused_total",
 			"Deletions that this leader planned and then refused, because a second check found a record too young or a size not exceeded."),
 		ratio: byTopic("logd_topic_unfinished_ratio",
-			"Share of the topic's retain_size that unfinished jobs hold. The leader reports it for topics with keep_unfinished."),
+			"Share that unfinished and dead jobs hold of the space at which their topic refuses produces. The leader reports it from 0.5 on, and always with keep_unfinished."),
 		full: byTopic("logd_topic_full",
-			"1 while the topic refuses produces because unfinished jobs fill its retain_size. The leader reports it for topics with keep_unfinished."),
+			"1 while the topic refuses produces because its jobs take too much space. The leader reports it with logd_topic_unfinished_ratio."),
 	}
 	if reg != nil {
 		reg.MustRegister(m.paused, m.moves, m.refused, m.ratio, m.full)

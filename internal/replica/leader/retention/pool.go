@@ -21,6 +21,9 @@ import (
 // Two kinds of records are spared even above the level. The cluster's newest records may take half of the size, so that
 // idle topics cannot squeeze out a busy one. Dead letters may take a quarter.
 //
+// Jobs count first, but leave other records half of the size. For example, jobs of 30 GiB leave 70, and jobs of 80 leave 50.
+// The half and the quarter are those of that rest. The keepers bound the jobs themselves.
+//
 // A topic counts as a whole. If each partition had a level, a topic with 50 partitions would get 50 times the share of
 // a topic with one.
 type pool struct {
@@ -29,6 +32,7 @@ type pool struct {
 	byName  map[string]*member    // by the bare name
 	byID    map[uint64]*partition // those of all members
 
+	rest     int64 // what jobs leave of the cluster's size
 	logBytes int64 // the segments with unpacked records
 	unpacked int64 // the retained records of all topics in them
 
@@ -40,14 +44,16 @@ type member struct {
 	partitions     []*partition // those with records
 	hasDeadLetters bool
 	size, spared   int64
+	fresh          int64 // the part of size that no cut reaches
 }
 
 // partition is one partition of a member.
 type partition struct {
 	catalog.Topic
 	member *member
-	inLog  int64   // the size of its records in the log, before compression
-	share  float64 // how much of that the log stores
+	limit  record.Position // no cut passes it
+	inLog  int64           // the size of its records in the log, before compression
+	share  float64         // how much of that the log stores
 }
 
 func newPool(x *planning) *pool {
@@ -84,6 +90,9 @@ func (p *pool) add(t *catalog.Topic, isMember bool) {
 		p.members = append(p.members, m)
 	}
 	added.member = m
+	var err error
+	added.limit, err = cutLimit(p.Catalog, *t)
+	p.note(err)
 	p.byID[t.ID] = added
 	m.partitions = append(m.partitions, added)
 	m.hasDeadLetters = m.hasDeadLetters || p.deadAges[t.ID] > 0
@@ -119,25 +128,31 @@ func (p *pool) topics() (all []*catalog.Topic) {
 // shrink returns the cuts that bring the members within the cluster's size. It also sets the plan's Excess.
 func (p *pool) shrink(ctx context.Context) (cuts []entry.Cut) {
 	p.countCompression()
+	fresh := p.measureFresh()
+	p.rest = max(p.Bytes-p.PinnedBytes-fresh, p.Bytes/2)
+	size := p.rest + fresh
 	total := p.measure()
-	p.Excess = min(total, p.Bytes) + p.logBytes - p.unpacked - p.Bytes
-	if total <= p.Bytes {
+	p.Excess = min(total, size) + p.logBytes - p.unpacked - size
+	if total <= size {
 		return nil
 	}
 	letters := slices.DeleteFunc(slices.Clone(p.members), func(m *member) bool { return !m.hasDeadLetters })
-	level := levelOf(letters, p.Bytes/4)
+	level := levelOf(letters, p.rest/4)
 	for _, m := range letters {
 		m.spared = m.keeps(level)
 	}
-	level = levelOf(p.members, p.Bytes)
+	for _, m := range p.members {
+		m.spared = max(m.spared, m.fresh)
+	}
+	level = levelOf(p.members, size)
 	// Cut the largest topics first. A cut takes whole chunks, so it may free more than was asked. The smaller topics
 	// then lose less, or nothing.
 	slices.SortStableFunc(p.members, func(a, b *member) int { return cmp.Compare(b.size, a.size) })
 	for _, m := range p.members {
-		if keep := max(m.keeps(level), m.size-(total-p.Bytes)); keep < m.size && ctx.Err() == nil {
+		if keep := max(m.keeps(level), m.size-(total-size)); keep < m.size && ctx.Err() == nil {
 			floors, kept := p.floorsOf(m, keep)
 			for i, t := range m.partitions {
-				if floor := floors[i].Position; floor > t.Floor {
+				if floor := min(floors[i].Position, t.limit); floor > t.Floor {
 					cuts = append(cuts, entry.Cut{Topic: t.ID, Floor: floor, Config: t.Config})
 				}
 			}
@@ -161,13 +176,49 @@ func levelOf(members []*member, limit int64) int64 {
 	}))
 }
 
+// measureFresh sets what each member has from its first fresh job on, and returns the sum.
+func (p *pool) measureFresh() (total int64) {
+	limits := make(map[uint64]record.Position)
+	for id, t := range p.byID {
+		if t.limit < t.PositionAfter {
+			limits[id] = t.limit
+		}
+	}
+	if len(limits) == 0 {
+		return 0
+	}
+	packed := p.Catalog.Packs.Measure(p.view.Runs, func(id uint64) manifest.Rule {
+		if limit, hasFresh := limits[id]; hasFresh {
+			return manifest.Rule{Floor: limit}
+		}
+		return manifest.Rule{Floor: math.MaxUint64}
+	})
+	p.note(packed.Unknown)
+	for id, limit := range limits {
+		t := p.byID[id]
+		bytes := packed.Topics[id] + p.inLogAfter(t, limit)
+		t.member.fresh += bytes
+		total += bytes
+	}
+	return total
+}
+
+// freshBytes returns the results of measureFresh, by the topics' bare names.
+func (p *pool) freshBytes() map[string]int64 {
+	bytes := make(map[string]int64, len(p.byName))
+	for name, m := range p.byName {
+		bytes[name] = m.fresh
+	}
+	return bytes
+}
+
 // measure sets each member's size and spared bytes, and returns the total size. It goes from the newest records to the
-// oldest, first through the log and then through the runs, and spares records until they fill half of the cluster's
-// size.
+// oldest, first through the log and then through the runs, and spares records until they fill half of what jobs
+// leave.
 func (p *pool) measure() (total int64) {
 	add := func(from, to record.Position, after func(record.Position) usage) {
 		all := after(from)
-		for id, n := range newest(all, p.Bytes/2-total, from, to, after) {
+		for id, n := range newest(all, p.rest/2-total, from, to, after) {
 			p.byID[id].member.spared += n
 		}
 		for id, n := range all {

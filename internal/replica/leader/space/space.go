@@ -10,6 +10,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/leader/packer"
 	"github.com/logd-io/logd/internal/replica/leader/reserve"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
+	"github.com/logd-io/logd/internal/wire/record"
 )
 
 // Shortfall says which disks lack free space, and what would free it.
@@ -72,22 +73,18 @@ func (g *Guard) lowError() error {
 	return g.Refusal(s)
 }
 
-// topicToTrim returns a topic whose trim would free the missing bytes, or "". It prefers the topic with the id blocking,
+// topicToTrim returns the bare name of a topic whose trim would free the missing bytes, or "". It prefers the topic with the id blocking,
 // which keeps packing from going on, and otherwise takes the largest.
 func (g *Guard) topicToTrim(blocking, missing uint64) string {
 	if g.IsEvicting { // a trim would begin with records that only the bucket has, which frees nothing here
 		return ""
 	}
 	topics := g.Catalog
-	holdsEnough := func(t catalog.Topic) bool {
-		extent, _ := topics.Space.Extent(t) // an estimate suffices
-		return extent.Stored >= missing
+	if t, err := topics.FindID(blocking); blocking != 0 && err == nil && topics.Space.StoredInAll(record.BaseTopic(t.Name)) >= missing {
+		return record.BaseTopic(t.Name)
 	}
-	if t, err := topics.FindID(blocking); blocking != 0 && err == nil && holdsEnough(t) {
-		return t.Name
-	}
-	if t, ok := topics.Space.Holder(); ok && holdsEnough(t) {
-		return t.Name
+	if name, stored := topics.Space.Holder(); stored >= missing {
+		return name
 	}
 	return ""
 }

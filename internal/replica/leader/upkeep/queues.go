@@ -21,16 +21,11 @@ type Queues struct {
 func (q Queues) Run(ctx context.Context, n lead.Node) {
 	lead.Repeat(ctx, dispatch.SweepInterval, func(ctx context.Context) {
 		if q.Wanted().Jobs > n.Catalog().Limits().Jobs {
-			return // a raised limit is not replicated yet, and the old one would make queues forget dead jobs
+			return // a raised limit is not replicated yet, and the old one would make abandoned queues yield
 		}
-		e := q.Dispatcher.SweepRows(ctx)
-		if e.Dead > 0 {
-			q.Logger.Warn("a queue forgets its oldest dead jobs early; their letters remain. Redrive or cancel dead jobs, or raise queues.max_jobs",
-				"topic", e.Queue.Topic, "queue", e.Queue.Name, "jobs", e.Dead)
-		}
-		if e.Settled > 0 {
-			q.Logger.Warn("a queue forgets which of its oldest dead letters were cancelled or redriven, so a redrive may repeat them. Raise queues.max_jobs",
-				"topic", e.Queue.Topic, "queue", e.Queue.Name, "rows", e.Settled)
+		for _, name := range q.Dispatcher.Sweep(ctx) {
+			q.Logger.Warn("an abandoned queue yields its oldest jobs, since all queues near queues.max_jobs; delete the queue if nobody needs it",
+				"topic", name.Topic, "queue", name.Name)
 		}
 	})
 }

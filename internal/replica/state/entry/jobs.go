@@ -90,7 +90,9 @@ func (h *Batch) NeedsTables() bool {
 }
 
 // NeedsTables reports whether only format 3 has such a change.
-func (c *ConsumerChange) NeedsTables() bool { return c.HasCursorFields() || c.needsJobs() || c.IsWhole }
+func (c *ConsumerChange) NeedsTables() bool {
+	return c.HasCursorFields() || c.needsJobs() || c.IsWhole || c.IsByReader
+}
 
 // HasCursorFields reports whether p has a field of cursors that only RowFields stores.
 func (p *Progress) HasCursorFields() bool { return p.Clean != 0 || !p.Committed.IsZero() }
@@ -129,6 +131,7 @@ func (c *ConsumerChange) fields(codec *row.Codec) {
 	codec.Bool(16, &c.IsWhole)
 	row.List(codec, 17, &c.Starts, record.MaxPartitions-1, (*PartitionStart).fields)
 	codec.Bool(18, &c.MustExist)
+	codec.Bool(25, &c.IsByReader)
 }
 
 func decodeConsumerRow(body []byte) (Control, error) {

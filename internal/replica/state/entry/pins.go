@@ -9,7 +9,7 @@ import (
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
-// The control entry about a topic with keep_unfinished, from format 3 on.
+// The control entry about a topic that spares jobs, from format 3 on.
 //
 //	keep  type 17 | the message of Keep.fields
 const controlKeep = 17
@@ -17,13 +17,14 @@ const controlKeep = 17
 // KeepOp is the kind of a Keep.
 type KeepOp uint8
 
-// The changes of a topic with keep_unfinished.
+// The changes.
 const (
-	RaiseFloor KeepOp = iota + 1 // raises the floor to To; jobs pin their records below it
+	RaiseFloor KeepOp = iota + 1 // raises the floor to To; jobs pin their records below it, unless the topic's own age ends them
 	SetFull                      // the topic refuses new jobs
 	ClearFull                    // it accepts them again
 	BeginFill                    // an import or a mirror appends pinned records and holes up to To.Offset, and then restores the queues
 	EndFill                      // it has done so; from now on only jobs pin records
+	NoteStart                    // from format 6 on: a Kafka client has asked where some partition begins. It names no topic
 )
 
 // Boundary lies between two records of a topic. The leader looks it up, since the state machine reads no index.
@@ -32,7 +33,7 @@ type Boundary struct {
 	Offset   record.Offset // of the topic's first record from Position on
 }
 
-// Keep changes the floor or the flags of a topic with keep_unfinished.
+// Keep changes the floor or the flags of a topic that spares jobs.
 type Keep struct {
 	Op    KeepOp
 	Topic string
@@ -63,6 +64,8 @@ func (k *Keep) String() string {
 		return fmt.Sprintf("delete the finished jobs of topic %s below offset %d", k.Topic, k.To.Offset)
 	case BeginFill:
 		return fmt.Sprintf("begin to fill topic %s with pinned records below offset %d", k.Topic, k.To.Offset)
+	case NoteStart:
+		return "note that Kafka's clients ask where partitions begin"
 	case EndFill:
 		return "end the fill of topic " + k.Topic
 	default:
@@ -77,7 +80,7 @@ func ChangeKeep(k Keep) []byte {
 
 func decodeKeep(body []byte) (Control, error) {
 	k := new(Keep)
-	if err := row.Read(body, k, (*Keep).fields); err != nil || k.Op < RaiseFloor || k.Op > EndFill {
+	if err := row.Read(body, k, (*Keep).fields); err != nil || k.Op < RaiseFloor || k.Op > NoteStart {
 		return Control{}, fmt.Errorf("%w: control entry of type %d", ErrMalformed, controlKeep)
 	}
 	return Control{Keep: k}, nil

@@ -1,6 +1,9 @@
 package machine
 
 import (
+	"slices"
+
+	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/jobs"
 	"github.com/logd-io/logd/internal/wire/record"
 )
@@ -120,7 +123,8 @@ func (m *Machine) judgeKey(t *Topic, p *record.Part) PartOutcome {
 		return PartOutcome{Verdict: LookupOutdated}
 	}
 	// Retention or a trim may have deleted the record since the lookup.
-	now.Exists = now.Exists && now.Position >= holder.Floor
+	isPinned := p.If.Expect == record.ExpectAbsent && now.Position < holder.Floor && m.topics.pinsUnfinished(holder, now.Offset)
+	now.Exists = now.Exists && (now.Position >= holder.Floor || isPinned)
 	if now.Exists && p.If.Expect == record.ExpectAbsent && m.topics.hasFreedKey(holder, now.Offset) {
 		now.Exists = false
 	}
@@ -170,6 +174,17 @@ func (m *Machine) newestOfKey(t *Topic, p *record.Part, isWhole bool) (_ record.
 func (m *Machine) hasNewerTombstones(found record.KeyLookup) bool {
 	holder := m.topics.byID.Get(found.HolderID())
 	return found.Exists && holder != nil && holder.Keys.Nulls.Since != found.NullsSince
+}
+
+// pinsUnfinished reports whether an unfinished job keeps the record at an offset below the floor. From format 6 on, its key
+// is not absent, or the key would get a second job while the first one waits.
+func (s *topics) pinsUnfinished(t *Topic, offset record.Offset) bool {
+	if s.Format < entry.Format6 || offset < t.Pins.From || offset >= t.Pins.To {
+		return false
+	}
+	return slices.ContainsFunc(s.queues.of(t.Name), func(name record.Consumer) bool {
+		return s.consumers.Get(name).Jobs.Get(offset).State < jobs.Dead
+	})
 }
 
 // hasFreedKey reports whether the record at an offset of t no longer keeps its key from a new job: a queue of t is unique, and

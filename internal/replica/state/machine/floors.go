@@ -19,7 +19,7 @@ type FloorKey struct {
 	ID    uint64
 }
 
-// KeepAge is the Age in the keys of topics with keep_unfinished. No entry.Floor affects them.
+// KeepAge is the Age in the keys of topics that spare jobs. No entry.Floor affects them.
 const KeepAge time.Duration = math.MinInt64
 
 // sizeAge is the Age in the keys of topics that have a retention of their own but no age, so that the cluster's age passes them by.
@@ -30,9 +30,9 @@ func (t *Topic) FloorKey() FloorKey {
 	switch {
 	case t.HasPins():
 		return FloorKey{KeepAge, t.Pins.Floor, t.ID}
-	case t.Config.KeepUnfinished && t.HasRecords():
+	case t.SparesJobs() && t.HasRecords():
 		return FloorKey{KeepAge, t.Floor, t.ID}
-	case t.Config.KeepUnfinished: // the leader must still find it, to clear IsFull
+	case t.SparesJobs(): // the leader must still find it, to clear IsFull
 		return FloorKey{KeepAge, math.MaxInt64, t.ID}
 	case !t.HasRecords():
 		return FloorKey{}
@@ -98,8 +98,10 @@ func (m *Machine) setConfig(t *Topic, c record.TopicConfig) {
 	default:
 		t.KafkaSettings = kafkaconf.Follow(t.KafkaSettings, t.Config, c)
 	}
+	// From format 6 on, pins outlast other changes. A first limit of its own must not cost a topic the jobs within that limit.
+	dropsPins := m.topics.Format < entry.Format6 || t.Config.KeepUnfinished && c.RetainSize > 0
 	t.Config = c
-	if !c.KeepUnfinished {
+	if !c.KeepUnfinished && dropsPins {
 		t.IsFull = false
 		if !t.Pins.IsFilling {
 			t.Pins = Pins{}
@@ -112,6 +114,9 @@ func (s *topics) setFloor(t *Topic, floor record.Position) {
 	// A commit would otherwise bring only the rest of its transaction (T6).
 	floor = min(floor, max(t.StablePosition(), t.Floor))
 	t.noteCut(floor)
+	if floor > t.Floor && t.CutsJobs() { // its pinned records are its oldest
+		t.Pins = Pins{}
+	}
 	t.Floor = floor
 }
 
@@ -168,5 +173,5 @@ func (m *Machine) cut(cuts []entry.Cut, checks []entry.CutCheck) {
 // that it now keeps (I36).
 func (s *topics) canCut(c *entry.Cut) bool {
 	t := s.byID.Get(c.Topic)
-	return t != nil && t.Config == c.Config && t.FloorKey().Age != KeepAge
+	return t != nil && t.Config == c.Config && (!t.SparesJobs() || t.CutsJobs())
 }

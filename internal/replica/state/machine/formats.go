@@ -27,7 +27,7 @@ func (m *Machine) checkBatchFormat(b *entry.Batch) error {
 		return m.checkFormat(entry.FormatTables)
 	case m.topics == nil && !b.Legacy:
 		return errNoTopics
-	case m.Format() < entry.Format5: // no batch needs a later one
+	case m.Format() < entry.Format6: // no batch needs a later one
 		return m.checkFormat(b.NeededFormat())
 	}
 	return nil

@@ -58,6 +58,7 @@ func (m *Machine) setLimits(format int, limits entry.Limits, result *Result) {
 		s.Format = format
 		s.Changes++
 		s.switchQueues(result)
+		s.touchAllQueues()
 	}
 	if format == s.Format {
 		s.Limits = limits

@@ -79,7 +79,7 @@ type Result struct {
 	Touched map[record.Consumer]struct{}
 	// TouchedGroups is Touched for Kafka's groups.
 	TouchedGroups map[string]struct{}
-	// TouchedTopics gets the ids of the partitions that a call about a transaction has changed.
+	// TouchedTopics gets the ids of the partitions that have changed although no entry names them.
 	TouchedTopics []uint64
 
 	parts []PartOutcome // its free capacity serves the next outcomes
@@ -133,6 +133,9 @@ func (m *Machine) Apply(index, term uint64, config bool, data []byte, result *Re
 	}
 	if err != nil {
 		return true, entry.WrapError(index, term, err)
+	}
+	if m.topics != nil {
+		m.topics.noteQueues(result)
 	}
 	return true, nil
 }
@@ -221,7 +224,7 @@ func (m *Machine) carryOut(c *entry.Control, result *Result) (_ Verdict, err err
 	case c.Erase != nil:
 		return m.erase(c.Erase, result), nil
 	case c.Keep != nil:
-		return m.keep(c.Keep), nil
+		return m.keep(c.Keep, result), nil
 	case c.KeptNulls != nil:
 		return m.keepImportedNulls(c.KeptNulls), nil
 	case c.Tick != nil:

@@ -106,35 +106,47 @@ func (m *Machine) pinsAt(t *Topic, floor entry.Boundary) (_ Pins, ok bool) {
 }
 
 // keep returns the verdict on k, and carries it out.
-func (m *Machine) keep(k *entry.Keep) Verdict {
+func (m *Machine) keep(k *entry.Keep, result *Result) Verdict {
 	s := m.topics
+	if k.Op == entry.NoteStart {
+		s.HasReportedStarts = true
+		return Accepted
+	}
 	t := s.byName(k.Topic)
 	restsOnConfig := k.Op == entry.RaiseFloor || k.Op == entry.SetFull
 	switch {
 	case t == nil || k.ID != 0 && k.ID != t.ID:
 		return NotFound
-	case restsOnConfig && (k.Config != t.Config || !t.Config.KeepUnfinished):
+	case restsOnConfig && (k.Config != t.Config || !s.mayPin(t) || !t.SparesJobs()):
 		// The settings have changed since the leader decided, and may now keep these records (I36).
 		return Stale
 	}
 	t = s.byID.Edit(t.ID)
 	switch k.Op {
 	case entry.RaiseFloor:
-		return m.raiseOverJobs(t, k.From, k.To, k.Checked)
+		return m.raiseOverJobs(t, k.From, k.To, k.Checked, result)
 	case entry.BeginFill:
 		return m.beginFill(t, k.From, k.To.Offset)
 	case entry.EndFill:
 		m.endFill(t)
 	default:
+		defer s.reindex(t, t.FloorKey())
 		t.IsFull = k.Op == entry.SetFull
 	}
 	return Accepted
 }
 
+// mayPin reports whether the jobs of t keep their records below its floor.
+func (s *topics) mayPin(t *Topic) bool { return t.Config.KeepUnfinished || s.Format >= entry.Format6 }
+
 // raiseOverJobs carries out entry.RaiseFloor. A queue may have been created or rewound since the leader looked.
-func (m *Machine) raiseOverJobs(t *Topic, from, to entry.Boundary, check *entry.CutCheck) Verdict {
+func (m *Machine) raiseOverJobs(t *Topic, from, to entry.Boundary, check *entry.CutCheck, result *Result) Verdict {
 	p, ok := m.pinsAt(t, from)
 	if !ok || p.IsFilling || to.Offset < p.To || !m.topics.holds(check) {
+		return Stale
+	}
+	if t.ExpiresJobs() && !m.expireJobs(t, p.To, min(to.Offset, t.ReadEnd()), result) {
+		// The remaining jobs would become pinned. The leader repeats the entry.
 		return Stale
 	}
 	queues := m.topics.frozenQueues(t)
@@ -196,7 +208,7 @@ func (m *Machine) trim(t *Topic, to entry.Boundary) {
 // setPins raises the floor, and replaces the pins. It forgets a range that pins nothing.
 func (m *Machine) setPins(t *Topic, floor record.Position, p Pins) {
 	// During a fill the queues are not restored yet, so records without a job must stay too.
-	if !p.IsFilling && (!t.Config.KeepUnfinished || !m.topics.frozenQueues(t).Has(p.From, p.To)) {
+	if !p.IsFilling && (!m.topics.mayPin(t) || !m.topics.frozenQueues(t).Has(p.From, p.To)) {
 		p = Pins{}
 	}
 	was := t.FloorKey()

@@ -32,6 +32,12 @@ func (m *Machine) rules(c *Consumer, t *Topic) jobs.Rules {
 }
 
 func (m *Machine) applyToJobs(c *Consumer, mark *record.Mark, rules *jobs.Rules) Verdict {
+	if mark.Action == record.Yield {
+		return m.applyYield(c, mark, rules)
+	}
+	if mark.Action == record.Report {
+		return c.applyReport(mark)
+	}
 	rows := c.JobRows
 	rules.Budget = rowBudget - m.rowsChanged
 	e := c.Jobs.Apply(mark, rules)
@@ -46,6 +52,9 @@ func (m *Machine) applyToJobs(c *Consumer, mark *record.Mark, rules *jobs.Rules)
 	if e.Verdict == jobs.Accepted && (mark.Action == record.Bury || mark.Action == record.GiveUp) {
 		c.Dead++
 	}
+	if e.Verdict == jobs.Accepted && mark.Action == record.Lease && m.topics.Format >= entry.Format6 {
+		c.LeasedAt = mark.Time
+	}
 	return VerdictOf(e.Verdict)
 }
 
@@ -56,6 +65,7 @@ func (s *topics) noteJobs(c *Consumer) {
 	s.owners.add(c, holdings{rows: now.Rows - c.JobRows})
 	c.Next = now.Next
 	c.JobRows = now.Rows
+	s.touchQueues(c.Topic)
 }
 
 // startJobs gives a queue a new table, with the jobs of c.Open. Letters that exist by then have no rows.

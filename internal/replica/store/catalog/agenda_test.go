@@ -103,7 +103,7 @@ func TestGrowthAloneIsMeasuredLikeAllTopics(t *testing.T) {
 		require.True(t, n.Space.Measure(n.View(), packed))
 		holder, _ := n.Space.Holder()
 		bytes, _ := n.Space.Backlog()
-		return fmt.Sprint(holder.Name, " ", bytes)
+		return fmt.Sprint(holder, " ", bytes)
 	}
 	packed := new(pack.Usage)
 	measure(packed)

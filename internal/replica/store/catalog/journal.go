@@ -16,7 +16,7 @@ const (
 	EveryTopic Scope = 1 << iota
 	WithCursors
 	WithQueues
-	WithKeep // keep_unfinished or pins
+	WithKeep // it spares jobs
 	WithSize
 	WithLetters // the name of a dead-letter topic
 )
@@ -30,7 +30,7 @@ func (s *slot) currentScopes() Scope {
 	}
 	add(WithCursors, s.cursors > 0)
 	add(WithQueues, s.queues > 0)
-	add(WithKeep, s.staged.Config.KeepUnfinished || s.staged.HasPins())
+	add(WithKeep, s.staged.SparesJobs())
 	add(WithSize, s.staged.Config.RetainSize > 0)
 	add(WithLetters, strings.HasSuffix(s.staged.Name, record.DeadSuffix))
 	return scopes

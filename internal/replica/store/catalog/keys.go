@@ -101,7 +101,7 @@ func (k *topicKeys) includes(r *pack.KeyRow) bool {
 
 func (k *topicKeys) logFloor() record.Position { return max(k.Floor, k.view.LogFloor()) }
 
-// tailFloor returns the position at which the index in memory begins. It covers pinned records, which only OffsetsOfKey sees.
+// tailFloor returns the position at which the index in memory begins. It covers pinned records, which only some lookups see.
 func (k *topicKeys) tailFloor() record.Position { return max(k.PinFloor(), k.view.LogFloor()) }
 
 func (ks *Keys) keysOf(id uint64) (topicKeys, error) {
@@ -244,11 +244,24 @@ func (k *topicKeys) last(hash record.KeyHash, runs manifest.Runs, onlyTombstones
 	return found, ok, err
 }
 
+// lastPinned is last for the records below the floor. The key files also have rows that no job pins any more.
+func (k *topicKeys) lastPinned(hash record.KeyHash) (_ pack.KeyRow, ok bool, _ error) {
+	if !k.HasPins() {
+		return pack.KeyRow{}, false, nil
+	}
+	p, err := k.withIndexedPins()
+	if err != nil {
+		return pack.KeyRow{}, false, err
+	}
+	return p.last(hash, p.runs(), false)
+}
+
 // Lookup finds the newest record of a key for a condition, and can do so again cheaply.
 type Lookup struct {
 	record.KeyLookup
 	Hash       record.KeyHash
 	WholeKey   string // the key itself, if the lookup covers all partitions of the topic
+	SeesPins   bool   // without a readable record of the key, it looks among the pinned ones
 	seen       record.Position
 	nullsSince uint64 // a change may have turned the record into a tombstone
 }
@@ -270,12 +283,17 @@ func (ks *Keys) Refresh(l *Lookup, topic string) error {
 		// Records that were packed since the last lookup have left the index in memory. Only without any can the runs be
 		// skipped.
 		stillHolds := l.TopicID == k.ID && l.nullsSince == k.Keys.Nulls.Since
-		if stillHolds && k.view.Packed <= l.seen && l.seen <= k.Position {
+		isUpdate := stillHolds && k.view.Packed <= l.seen && l.seen <= k.Position
+		if isUpdate {
 			now = l.KeyLookup
 			runs = nil
 		}
 		k.includeOpen()
-		switch r, ok, err := k.last(l.Hash, runs, false); {
+		r, ok, err := k.last(l.Hash, runs, false)
+		if err == nil && !ok && l.SeesPins && !isUpdate {
+			r, ok, err = k.lastPinned(l.Hash)
+		}
+		switch {
 		case err != nil:
 			return err
 		case ok && k.isOpen(&r):

@@ -117,7 +117,7 @@ func (n *node) checkLargest() {
 		require.NoError(n.t, err)
 		require.Equal(n.t, e.Bytes, e.Stored, "nothing is packed")
 		most, total = max(most, e.Stored), total+e.Stored
-		if t.ID == holder.ID {
+		if t.Name == holder {
 			held = e.Held
 		}
 	}

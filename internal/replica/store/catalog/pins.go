@@ -40,7 +40,7 @@ type FloorVersion struct {
 // FloorVersion returns the version of t's floor.
 func (t *Topic) FloorVersion() FloorVersion { return FloorVersion{t.ID, t.Floor, t.Pins.From} }
 
-// Keeping returns the ids of the topics with keep_unfinished or pins.
+// Keeping returns the ids of the topics that spare jobs.
 func (c *Catalog) Keeping() []uint64 {
 	c.mu.RLock()
 	defer c.mu.RUnlock()

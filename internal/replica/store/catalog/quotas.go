@@ -67,7 +67,7 @@ func (c *Catalog) Quotas() (all Quotas) {
 // JobUsage is the use of queues.max_jobs.
 type JobUsage struct {
 	jobs.Quota
-	Dead      int // rows of dead jobs and settled letters, which make way before scheduling stops
+	Dead      int // rows of dead jobs
 	ByLargest int // the most rows of unfinished jobs in one queue
 	Largest   record.Consumer
 }
@@ -99,7 +99,7 @@ func (cs *Consumers) JobUsage() JobUsage {
 			continue
 		}
 		s := q.Jobs.Summary()
-		dead := int(s.Counts[jobs.Dead]) + s.Settled
+		dead := int(s.Counts[jobs.Dead])
 		u.Rows += s.Rows
 		u.Dead += dead
 		if s.Rows-dead > u.ByLargest {

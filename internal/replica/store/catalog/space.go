@@ -23,7 +23,7 @@ type Space struct {
 // space is a measurement of the topics' stored bytes. It is immutable.
 type space struct {
 	topics  map[uint64]topicSpace
-	largest []uint64
+	largest []wholeSpace // by size, descending
 
 	unpacked      uint64
 	unpackedSince time.Time
@@ -31,7 +31,15 @@ type space struct {
 	// While the packs have this usage, topics only grow. So the next measurement visits only those that have changed.
 	packed   *pack.Usage
 	bookmark Bookmark
-	grown    map[uint64]uint64 // the current stored bytes of the topics that have; only Measure uses and changes it
+	// Only Measure uses and changes these two.
+	grown  map[uint64]uint64 // the current stored bytes of the topics that have
+	wholes map[string]uint64 // the stored bytes of all partitions, by the bare name
+}
+
+// wholeSpace is the stored bytes of all partitions of a topic.
+type wholeSpace struct {
+	name   string
+	stored uint64
 }
 
 type topicSpace struct {
@@ -56,7 +64,10 @@ func (sp *Space) Measure(v *View, packed *pack.Usage) bool {
 	if last := sp.measured.Load(); last.packed == packed {
 		return sp.measureGrowth(*last)
 	}
-	s := &space{topics: make(map[uint64]topicSpace, len(sp.measured.Load().topics)), packed: packed, bookmark: sp.c.bookmark(), grown: make(map[uint64]uint64)}
+	s := &space{
+		topics: make(map[uint64]topicSpace, len(sp.measured.Load().topics)), packed: packed, bookmark: sp.c.bookmark(),
+		grown: make(map[uint64]uint64), wholes: make(map[string]uint64),
+	}
 	names := slices.Collect(sp.c.namesFrom(""))
 	sp.c.SortByID(names) // once a flush has passed v, each topic needs a lookup in an index
 	for _, name := range names {
@@ -77,7 +88,7 @@ func (sp *Space) Measure(v *View, packed *pack.Usage) bool {
 		}
 		s.topics[t.ID] = topicSpace{stored, t.Bytes, removed, t.Floor}
 		s.unpacked += unpacked
-		s.rank(t.ID)
+		s.rank(t.Name, stored)
 	}
 	sp.show(s)
 	return true
@@ -95,8 +106,8 @@ func (sp *Space) measureGrowth(s space) (isComplete bool) {
 		}
 		if stored := s.storedOf(&t); err == nil && stored > s.counted(t.ID) {
 			s.unpacked += stored - s.counted(t.ID)
+			s.rank(t.Name, stored-s.counted(t.ID))
 			s.grown[t.ID] = stored
-			s.rank(t.ID)
 		}
 	}
 	s.bookmark = next
@@ -106,11 +117,13 @@ func (sp *Space) measureGrowth(s space) (isComplete bool) {
 // counted returns a topic's stored bytes at the last measurement.
 func (s *space) counted(id uint64) uint64 { return max(s.topics[id].stored, s.grown[id]) }
 
-// rank gives a topic its place among the largest, if any.
-func (s *space) rank(id uint64) {
-	s.largest = slices.DeleteFunc(s.largest, func(other uint64) bool { return other == id })
-	i, _ := slices.BinarySearchFunc(s.largest, s.counted(id), func(other, stored uint64) int { return cmp.Compare(stored, s.counted(other)) })
-	s.largest = slices.Insert(s.largest, i, id)[:min(len(s.largest)+1, candidates)]
+// rank adds bytes to a partition's whole topic, and gives that its place among the largest, if any.
+func (s *space) rank(partition string, added uint64) {
+	name := record.BaseTopic(partition)
+	s.wholes[name] += added
+	s.largest = slices.DeleteFunc(s.largest, func(w wholeSpace) bool { return w.name == name })
+	i, _ := slices.BinarySearchFunc(s.largest, s.wholes[name], func(w wholeSpace, stored uint64) int { return cmp.Compare(stored, w.stored) })
+	s.largest = slices.Insert(s.largest, i, wholeSpace{name, s.wholes[name]})[:min(len(s.largest)+1, candidates)]
 }
 
 func (sp *Space) show(s *space) {
@@ -136,26 +149,36 @@ func (sp *Space) stored(t *Topic, bytes uint64) uint64 {
 	return s.storedOf(t)
 }
 
-// Holder returns the topic with most stored bytes. There is none while no topic has records.
-func (sp *Space) Holder() (largest Topic, ok bool) {
-	sp.c.lockReadable(sp.c.mu.RLocker())
-	defer sp.c.mu.RUnlock()
-	s := sp.measured.Load()
-	most := uint64(0)
-	compare := func(id uint64) {
-		t, err := sp.c.findID(id)
-		hasData := err == nil && (t.HasRecords() || t.HasPins()) // the measurement may still count deleted records
-		if hasData && s.storedOf(&t) > most {
-			largest, most = t, s.storedOf(&t)
+// Holder returns the bare name of the topic whose partitions together have most stored bytes, and those. The name is empty
+// while no topic has records.
+func (sp *Space) Holder() (name string, stored uint64) {
+	compare := func(candidate string) {
+		if bytes := sp.StoredInAll(candidate); bytes > stored {
+			name, stored = candidate, bytes
 		}
 	}
-	for _, id := range s.largest {
-		compare(id)
+	for _, w := range sp.measured.Load().largest {
+		if w.stored < stored/2 { // it cannot have caught up since, and may have a thousand partitions to look up
+			break
+		}
+		compare(w.name)
 	}
-	if len(sp.c.byID) <= candidates { // these include topics that are newer than the measurement
-		for id := range sp.c.byID {
-			compare(id)
+	if sp.c.CountWholeTopics() <= candidates { // these include topics that are newer than the measurement
+		for candidate := range sp.c.BareNames() {
+			compare(candidate)
 		}
 	}
-	return largest, most > 0
+	return name, stored
+}
+
+// StoredInAll returns about what all partitions of a topic take on disk.
+func (sp *Space) StoredInAll(base string) (stored uint64) {
+	partitions, _ := sp.c.Rows(base) // a topic that was deleted meanwhile has none
+	for i := range partitions {
+		if t := &partitions[i]; t.HasRecords() || t.HasPins() { // the measurement may still count deleted records
+			extent, _ := sp.Extent(*t) // an estimate suffices
+			stored += extent.Stored
+		}
+	}
+	return stored
 }

@@ -34,6 +34,9 @@ func (ks *Keys) refreshWhole(l *Lookup, base string) error {
 			r, ok, err = k.newestUnpackedOfAll(l.Hash, l.seen)
 		} else {
 			r, ok, err = k.newestOfAll([]byte(l.WholeKey))
+			if err == nil && !ok && l.SeesPins {
+				r, ok, err = k.newestPinnedOfAll(l.Hash)
+			}
 		}
 		switch {
 		case err != nil:
@@ -51,6 +54,20 @@ func (ks *Keys) refreshWhole(l *Lookup, base string) error {
 		l.nullsSince = nullsSince
 		return nil
 	})
+}
+
+// newestPinnedOfAll is lastPinned for all partitions.
+func (k *topicKeys) newestPinnedOfAll(hash record.KeyHash) (newest pack.KeyRow, ok bool, _ error) {
+	for i := range k.whole.partitions {
+		r, exists, err := k.partition(i).lastPinned(hash)
+		if err != nil {
+			return pack.KeyRow{}, false, err
+		}
+		if exists && r.Position >= newest.Position {
+			newest, ok = r, true
+		}
+	}
+	return newest, ok, nil
 }
 
 // newestUnpackedOfAll returns a key's newest row at or after a position, in any partition. No record from there on may be packed.
