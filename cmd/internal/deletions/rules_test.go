@@ -86,9 +86,6 @@ func (m *model) allowDeletions() {
 			r.allow(m.agreedCauses(t, func(v view) []cause {
 				return m.sparedBySegments(t, r, append(m.mayExpire(t, r, v), t.mayCompact(r, v)...))
 			})...)
-			if r.letter != nil && m.mayLackJobRows() {
-				r.letter.settledIn = nil // "Then the oldest settled letters go"
-			}
 		}
 		for _, q := range t.queues {
 			for _, j := range q.jobs {
