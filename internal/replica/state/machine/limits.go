@@ -54,6 +54,9 @@ func (m *Machine) setLimits(format int, limits entry.Limits, result *Result) {
 		m.adoptNulls(format)
 		s.adoptAllCompression()
 	}
+	if s.Format < entry.Format5 && format >= entry.Format6 {
+		s.keepCronTicks(result)
+	}
 	if format > s.Format {
 		s.Format = format
 		s.Changes++
