@@ -74,6 +74,8 @@ func (c Control) NeededFormat() int {
 		return Format5
 	case c.Consumer != nil && c.Consumer.Op == NoteDeleted:
 		return Format6
+	case c.Keep != nil && c.Keep.Op == NoteStart, c.Consumer != nil && c.Consumer.IsByReader:
+		return Format6
 	case c.Topic != nil:
 		return c.Topic.neededFormat()
 	case c.Consumer != nil:
@@ -104,7 +106,7 @@ func (c *MirrorChange) NeededFormat() (format int) {
 
 func (b *Binding) neededFormat() int {
 	return max(
-		needIf(Format6, b.Tombstones.KeptNullsEnd != 0),
+		needIf(Format6, b.AwaitsQueues || b.Tombstones.KeptNullsEnd != 0),
 		needIf(Format5, b.Tombstones != SourceTombstones{}),
 		needIf(FormatExtended, b.AppendOnlyFrom != 0 || b.Keys.DoubtfulBefore != 0),
 		DoubtsFormat(b.Config, b.Keys.DoubtfulBefore, b.Keys.RevivedBefore),
@@ -128,7 +130,7 @@ func markFormat(m *record.Mark) int {
 	if m.Action == record.Cancel && m.Expired && m.End != 0 { // older formats would count one lost job for the whole range
 		return Format6
 	}
-	return max(needIf(FormatExtended, isTick(m)), consumerNameFormat(m.Consumer))
+	return max(needIf(Format6, m.Action == record.Yield || m.Action == record.Report), needIf(FormatExtended, isTick(m)), consumerNameFormat(m.Consumer))
 }
 
 func partFormat(p *record.Part) int {

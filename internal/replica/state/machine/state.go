@@ -149,5 +149,7 @@ func readTables(r io.Reader, format int) (*Machine, error) {
 		// diverge (M2).
 		return nil, fmt.Errorf("%w: its rows do not have its fingerprint", ErrMalformed)
 	}
+	m.topics.touchAllQueues()
+	m.topics.noteQueues(new(Result))
 	return m, nil
 }
