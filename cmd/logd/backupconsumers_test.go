@@ -70,7 +70,7 @@ func TestRestoredAndRebuiltClustersKeepConsumersAndRefuseOldTokens(t *testing.T)
 	deliveries := receive()
 	require.Len(t, deliveries, 5)
 	ok(ack(deliveries[0], logv1.AckAction_ACK_ACTION_GIVE_UP))
-	ok(ack(deliveries[1], logv1.AckAction_ACK_ACTION_RETRY))
+	ok(logv1.NewJobsClient(conn).Retry(ctx, &logv1.RetryRequest{Topic: "orders", Queue: "mail", Receipts: []string{deliveries[1].GetReceipt()}, DelayMs: new(uint64(0))}))
 	ok(ack(deliveries[3], logv1.AckAction_ACK_ACTION_DONE))
 	ok(topics.RewindCursor(ctx, &logv1.RewindCursorRequest{Topic: "orders", Cursor: "billing", Offset: 2}))
 	finish := func() (any, error) {

@@ -50,8 +50,8 @@ func TestJobCommands(t *testing.T) {
 		require.Regexp(t, `(?s)Died: .*Attempts: 1\n.*Error: no\\n\\u009bway\n.*offset 0 of topic t.dead.*h=v.*Value: \\x1b`, s.ok("queue job -topic t q 0"))
 		s.exitsWith(1, "queue job -topic t q 8")
 
-		require.Contains(t, s.exitsWith(0, "queue redrive -topic t q 7 1 1").stderr, "ignored 1 of")
-		require.JSONEq(t, `{"topic":"t","name":"q","sent":1,"appended":0}`, s.ok("queue redrive -topic t q -format json"))
+		require.Contains(t, s.exitsWith(1, "queue redrive -topic t q 7 1 1").stderr, "ignored 1 of")
+		require.JSONEq(t, `{"topic":"t","name":"q","sent":1}`, s.ok("queue redrive -topic t q -format json"))
 		require.JSONEq(t, `{"topic":"t","name":"q","count":2}`, s.ok("queue run -topic t q 2 7 -format json"))
 		for _, line := range []string{"cancel q 6", "purge q", "rewind -to latest q"} {
 			require.Contains(t, s.runOnTerminal(1, "queue "+line+" -topic t", "no\n"), "Type q to continue")
@@ -63,8 +63,9 @@ func TestJobCommands(t *testing.T) {
 		require.Contains(t, s.ok("queue purge -topic t q"), ": 4\n")
 		require.Empty(t, s.jobs("-topic t q"))
 		require.Contains(t, s.ok("queue rewind -topic t -to 5 q"), "Lag: 3, from offset 5")
-		require.Regexp(t, `offset 0.*logd queue purge.*\nType q`, s.runOnTerminal(1, "queue delete -topic t q", ""))
-		require.Regexp(t, `offset 0.*logd queue purge`, s.exitsWith(0, "queue delete -topic t q").stderr)
+		require.Regexp(t, `Its workers fail.*\nType q`, s.runOnTerminal(1, "queue delete -topic t q", ""))
+		s.ok("queue delete -topic t q")
+		require.Contains(t, s.exitsWith(1, "work -topic t -queue q true").stderr, "logd queue create")
 	})
 	user.run("every form of input is scheduled", func(t *testing.T, s shell) {
 		s.ok("produce -topic later now")

@@ -30,7 +30,7 @@ func TestJobCommandsTakeAKey(t *testing.T) {
 	require.Contains(t, s.ok("queue cancel -topic t -record-key ann q"), ": 3\n")
 	require.Contains(t, s.runOnTerminal(0, "queue cancel -topic t -record-key ann q", ""), ": 0\n")
 	require.Contains(t, s.ok("queue cancel -topic t -key-encoding hex -record-key 00ff q"), ": 1\n")
-	require.Contains(t, s.exitsWith(0, "queue move -topic t -delay 1h q 0 1").stderr, "ignored 1 of")
+	require.Contains(t, s.exitsWith(1, "queue move -topic t -delay 1h q 0 1").stderr, "ignored 1 of")
 	require.Len(t, s.jobs("-topic t q"), 1)
 	require.Contains(t, s.ok("key get -topic t ann"), "urgent")
 }

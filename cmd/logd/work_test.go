@@ -17,7 +17,7 @@ import (
 )
 
 func TestWork(t *testing.T) {
-	c, user, admin := oneNode(t)
+	c, user, _ := oneNode(t)
 	user.run("the worker waits for its topic, and passes any bytes", func(t *testing.T, s shell) {
 		p := s.prepare("work -topic bytes -queue q -- sh -c", `cat; echo "|$LOGD_RECORD_OFFSET|${LOGD_RECORD_KEY-unset}|$LOGD_RECORD_KEY_BASE64|$LOGD_RECORD_HEADERS|$LOGD_RECORD_OMITTED"`)
 		p.Env = append(p.Env, "LOGD_RECORD_KEY=inherited")
@@ -47,13 +47,10 @@ func TestWork(t *testing.T) {
 		for _, step := range [][2]string{{"1", ": 1\n"}, {"0", ": 1\n"}, {"0", ": 0\n"}} {
 			require.Contains(t, s.ok("queue redrive -topic f q -n", step[0]), step[1])
 		}
-		require.NotContains(t, s.ok("consume -topic f -format json"), "logd-dead")
+		require.Equal(t, "a\nb\n", s.ok("consume -topic f"))
 		require.Equal(t, "ab", s.prepare("work -topic f -queue q cat").start().waitOutput("ab").interrupt().waitExit(0))
 		s.waitOutput("queue describe -topic f slow", `(?s)Lag: 0, from offset 2.*Waiting Workers: 1.*Dead Letters: 2 `)
 		slow.interrupt().waitExit(0)
-		require.NotContains(t, s.runOnTerminal(0, "queue redrive -topic f q", ""), "Retention")
-		admin.ok("topic set -retain-age 1s f.dead")
-		waitMatch(t, "Retention has deleted the first 4 records of f.dead", func() string { return s.runOnTerminal(0, "queue redrive -topic f q", "") })
 		s.ok("queue delete -topic f q")
 		s.exitsWith(1, "queue redrive -topic f q")
 	})

@@ -124,6 +124,7 @@ func (w *workload) step(ctx context.Context) {
 			w.acked[in] = true
 		case 1:
 			must(w.queue().Retry(ctx, 0, "again", receipt))
+			must(w.queue().RunNow(ctx, uint64(in.offset)))
 		case 2:
 			must(w.queue().GiveUp(ctx, "broken", receipt))
 			w.letters = append(w.letters, in)

@@ -78,7 +78,7 @@ func (o consumerWorld) values(topic string) (values []int) {
 // createQueue creates a queue with a short lease and so many attempts that it has no dead letters.
 func (o consumerWorld) createQueue(topic, name string, byKey bool) {
 	_, err := o.topics.SetQueue(o.ctx, &logv1.SetQueueRequest{Topic: topic, Queue: name, Create: true, Settings: &logv1.QueueSettings{
-		LeaseMs: new(uint32(shortLease.Milliseconds())), MaxAttempts: new(uint32(255)), ByKey: &byKey,
+		LeaseMs: new(uint32(shortLease.Milliseconds())), MaxAttempts: new(uint32(255)), ByKey: &byKey, MaxBackoffMs: new(uint64(1)),
 	}})
 	require.NoError(o.t, err)
 }

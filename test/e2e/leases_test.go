@@ -80,6 +80,8 @@ func (o consumerWorld) leasesOutliveLeaders() {
 	}
 	q.requireOK(q.Release(o.ctx, 0, q.receipts[0]))
 	q.requireOK(q.Retry(o.ctx, 0, "", q.receipts[3]))
+	_, err := q.RunNow(o.ctx, 3) // ends its backoff
+	require.NoError(o.t, err)
 	q.requireDue("", attempts{0: 1, 3: 2})
 	q.requireOK(q.Ack(o.ctx, q.receipts[0]))
 	q.requireDue("", attempts{4: 1})

@@ -88,6 +88,7 @@ func (w *world) storeState(topic *client.Topic) {
 	got, err := q.Receive(w.ctx, client.ReceiveOptions{Max: 4})
 	require.NoError(w.t, err)
 	ok(q.Retry(w.ctx, 0, "", got[1].GetReceipt()))
+	ok(q.RunNow(w.ctx, 1)) // ends its backoff
 	ok(q.GiveUp(w.ctx, "too hard", got[2].GetReceipt()))
 	ok(q.Ack(w.ctx, got[3].GetReceipt()))
 	ok(q.Release(w.ctx, 0, got[0].GetReceipt())) // its lease would outlive the restart

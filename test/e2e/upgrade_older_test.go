@@ -56,7 +56,7 @@ func TestUpgradeOlderKeepsJobs(t *testing.T) {
 	q.requireOK(q.Ack(w.ctx, q.receipts[0], q.receipts[1], q.receipts[2]))
 	q.requireDue("", attempts{4: 1, 5: 1, 6: 1})
 	w.viaProxy(bin, "queue", "redrive", "-topic=mail", consumerName)
-	require.EqualValues(t, 9, w.topicNextOffset("client", "mail"), "the redrive appends the letter of job 3")
+	require.EqualValues(t, 8, w.topicNextOffset("client", "mail"), "format 2 has only the letter of job 3, which no redrive appends")
 }
 
 // If a migrated topic gets keys, its records of format 2 count.

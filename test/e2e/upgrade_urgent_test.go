@@ -37,9 +37,9 @@ type urgentLoad struct {
 
 func (w *world) startUrgentLoad() *urgentLoad {
 	w.admin(bin, "topic", "create", fmt.Sprint("-partitions=", urgentPartitions), "-keys=history", urgentTopic)
-	w.admin(bin, "queue", "create", "-topic", urgentTopic, "-lease=1s", "-max-attempts=255", urgentQueue)
+	w.admin(bin, "queue", "create", "-topic", urgentTopic, "-lease=1s", "-max-attempts=255", "-max-backoff=1ms", urgentQueue)
 	w.createTopics(periodicTopic)
-	w.admin(bin, "queue", "create", "-topic", periodicTopic, "-lease=1s", "-max-attempts=255", "-cron=@every 1s", urgentQueue)
+	w.admin(bin, "queue", "create", "-topic", periodicTopic, "-lease=1s", "-max-attempts=255", "-max-backoff=1ms", "-cron=@every 1s", urgentQueue)
 
 	l := &urgentLoad{w: w, added: map[string]bool{}, finished: map[string]bool{}}
 	var producers, workers sync.WaitGroup

@@ -5,11 +5,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"
 )
 
-func TestALargeDeadLetterIsNotAppendedAndCanBeErased(t *testing.T) {
+func TestALargeDeadLetterCanBeErased(t *testing.T) {
 	t.Parallel()
 	c := start(t, oneNode)
 	ctx := t.Context()
@@ -24,12 +23,6 @@ func TestALargeDeadLetterIsNotAppendedAndCanBeErased(t *testing.T) {
 		require.NoError(t, err)
 	}
 
-	sent, err := queue.Redrive(ctx, 0)
-	require.EqualValues(t, 1, sent)
-	require.Equal(t, apierr.ReasonInvalid, apierr.ReasonOf(err), "%v", err)
-	require.ErrorContains(t, err, "topic files.dead stopped at offset 1")
-	require.ErrorContains(t, err, "for all but Kafka's clients")
-
 	erased, err := files.Erase(ctx, 1)
 	require.NoError(t, err)
 	require.EqualValues(t, 2, erased.Records)
@@ -40,65 +33,25 @@ func TestALargeDeadLetterIsNotAppendedAndCanBeErased(t *testing.T) {
 	}
 }
 
-// The second size fits a part, so it is the proxy that refuses it.
-func TestARedrivePassesTheLargeLettersThatNeedNoAppend(t *testing.T) {
+func TestLargeJobsAreRedrivenInPlace(t *testing.T) {
 	t.Parallel()
 	c := start(t, oneNode)
 	ctx := t.Context()
 	c.createTopic("files", 2, allowsLargest)
-	require.NoError(t, produceBatch(dial(t, c.broker), "files", sizedBatch(5<<20, 1_048_000, 10, 1_048_000)))
-	files := c.log.Topic("files:0")
-	queue := files.Queue("q")
+	require.NoError(t, produceBatch(dial(t, c.broker), "files", sizedBatch(5<<20, 1_048_000, 10, 3<<20)))
+	queue := c.log.Topic("files").Queue("q")
 	for range 4 {
 		got, err := queue.Receive(ctx, client.ReceiveOptions{Max: 1})
 		require.NoError(t, err)
 		_, err = queue.GiveUp(ctx, "", got[0].GetReceipt())
 		require.NoError(t, err)
 	}
-	_, err := queue.RunNow(ctx, 0)
-	require.NoError(t, err)
-	_, err = queue.Cancel(ctx, 1)
-	require.NoError(t, err)
-
-	sent, err := c.log.Topic("files").Queue("q").Redrive(ctx, 0)
-	require.EqualValues(t, 1, sent)
-	require.Equal(t, apierr.ReasonInvalid, apierr.ReasonOf(err), "%v", err)
-	require.ErrorContains(t, err, "stopped at offset 3")
-
-	cancelled, err := queue.Cancel(ctx, 3)
-	require.NoError(t, err)
-	require.EqualValues(t, 1, cancelled, "the refusal has left the job dead")
-	sent, err = queue.Redrive(ctx, 0)
-	require.NoError(t, err)
-	require.Zero(t, sent)
-	described, err := files.Describe(ctx)
-	require.NoError(t, err)
-	require.EqualValues(t, 5, described.GetNext(), "only the small letter was appended")
-}
-
-func TestALargeLetterChangesNoKey(t *testing.T) {
-	t.Parallel()
-	c := start(t, oneNode)
-	ctx := t.Context()
-	c.createTopic("files", 1, allowsLargest)
-	files := c.log.Topic("files")
-	_, err := files.Set(ctx, client.TopicSettings{Keys: new(client.KeysHistory)})
-	require.NoError(t, err)
-	conn := dial(t, c.broker)
-	require.NoError(t, produceBatch(conn, "files", sizedBatch(2<<20, 3<<20)))
-	queue := files.Queue("q")
-	for range 2 {
-		got, err := queue.Receive(ctx, client.ReceiveOptions{Max: 1})
+	for _, limit := range []uint64{2, 0} {
+		sent, err := queue.Redrive(ctx, limit)
 		require.NoError(t, err)
-		_, err = queue.GiveUp(ctx, "", got[0].GetReceipt())
-		require.NoError(t, err)
+		require.EqualValues(t, 2, sent)
 	}
-	require.NoError(t, produceBatch(conn, "files", sizedBatch(10)))
-
-	sent, err := queue.Redrive(ctx, 0)
-	require.EqualValues(t, 1, sent, "k0 has a newer value, so its job runs again in place")
-	require.ErrorContains(t, err, "stopped at offset 1")
-	described, err := files.Describe(ctx)
+	described, err := c.log.Topic("files:0").Describe(ctx)
 	require.NoError(t, err)
-	require.EqualValues(t, 3, described.GetNext())
+	require.EqualValues(t, 4, described.GetNext())
 }

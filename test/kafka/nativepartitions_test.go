@@ -46,7 +46,7 @@ func TestNativeConsumersUsePartitionsThroughAProxy(t *testing.T) {
 		results, err := mail.Ack(ctx, receiveOne(mail))
 		require.NoError(t, err)
 		require.Equal(t, []logv1.AckResult{logv1.AckResult_ACK_RESULT_OK}, results)
-		receiveOne(topic.Queue("other")) // the redriven record is only for mail
+		receiveOne(topic.Queue("other")) // the redrive has appended nothing
 	}
 }
 

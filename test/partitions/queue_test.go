@@ -16,7 +16,9 @@ func (w *world) queueOf(tw *twin) *client.Queue { return w.client.Topic(tw.jobTo
 func (w *world) createQueues() {
 	w.logf("create the queues")
 	for _, tw := range w.twins {
-		_, err := w.queueOf(tw).Ensure(w.ctx, &logv1.QueueSettings{ByKey: new(true), LeaseMs: new(uint32(time.Hour.Milliseconds())), MaxAttempts: new(uint32(255))})
+		_, err := w.queueOf(tw).Ensure(w.ctx, &logv1.QueueSettings{
+			ByKey: new(true), LeaseMs: new(uint32(time.Hour.Milliseconds())), MaxAttempts: new(uint32(255)), MaxBackoffMs: new(uint64(1)),
+		})
 		require.NoError(w.t, err)
 	}
 	w.hasQueues = true

@@ -68,7 +68,7 @@ func testQueues(w fixture) {
 	for _, query := range []string{"", a + "&action=", a + "&action=retri", a + "&action=retry&delay=x"} {
 		ack(query).expect(400)
 	}
-	ack(a+"&action=retry").expect(200, `["ok"]`)
+	ack(a+"&action=retry&delay=0").expect(200, `["ok"]`)
 	ack(a+","+b+"&action=extend").expect(200, `["stale","ok"]`, `"lease_ms":`)
 	ack(receive("a", "2")+"&action=give_up&reason=too+hard").expect(200, `["ok"]`)
 	s.get("/v1/topics/jobs.dead/records").expect(200, `"logd-dead-reason":"too hard"`)
@@ -93,6 +93,7 @@ func testQueues(w fixture) {
 	require.Regexp(w, " 204 |DRAINING", readAll(w.T, drained))
 	s.do("DELETE", queue, "").expect(204)
 	ack(c).expect(404, "QUEUE_NOT_FOUND")
+	s.post(queue+"/receive", "").expect(404, "QUEUE_NOT_FOUND")
 }
 
 // awaitBody repeats a GET until the body of the response contains the given text.

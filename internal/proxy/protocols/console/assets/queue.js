@@ -33,7 +33,7 @@ export function queueView(view) {
         danger('Purge…', act(() => askToPurge(view, queue))),
         danger('Delete…', () => askToDelete(view, 'queue', scopeOf(view, queue),
           `It forgets its settings, ${count(queue.lag, 'unfinished job')} and ${count(jobs?.dead ?? 0, 'dead job')}. Records and dead letters stay.`,
-          'A worker that still uses the queue creates it again, and then runs all jobs of the topic again.'))),
+          'Its workers fail until someone creates the queue again.'))),
       paused && h('p.state.warn', 'The queue is paused. It delivers no jobs, and still accepts acks.'),
       queue.skipped > 0 && h('p.note', `Retention has deleted ${count(queue.skipped, 'job')} before they were finished.`),
       tabs('Jobs by state', query.state ?? 'all', [
@@ -114,7 +114,7 @@ function askForSettings(view, queue) {
     fields: h('div.columns',
       field('Lease', 'lease', {value: exactDuration(queue.lease_ms), required: true, hint: 'A worker’s time for a job.'}),
       field('Attempts', 'max_attempts', {value: queue.max_attempts, required: true, hint: 'After these, a job is dead.'}),
-      field('Backoff', 'backoff', {value: exactDuration(queue.backoff_ms), hint: 'Doubles with each failure.'}),
+      field('Backoff', 'backoff', {value: exactDuration(queue.backoff_ms), hint: 'Doubles with each failure. With 0, retries wait 4s, 40s, 400s and 1h.'}),
       field('Longest backoff', 'max_backoff', {value: exactDuration(queue.max_backoff_ms), hint: 'By default 1h.'}),
       field('Jobs in flight', 'max_in_flight', {value: queue.max_in_flight, required: true, hint: 'The most leases at a time.'}),
       field('In order by key', 'by_key', {type: 'checkbox', checked: queue.by_key, hint: 'A job waits for earlier ones with its key.'}),
