@@ -303,7 +303,7 @@ func TestASweepNeedsNoWorkers(t *testing.T) {
 		l.d.Sweep(l.ctx)
 		l.list("", jobs.Dead)
 		require.EqualValues(t, 1, l.state(mail).FirstLetter)
-		l.apply(entry.SetLowest(99))
+		l.deleteBelow(99)
 		l.d.Sweep(l.ctx)
 		require.EqualValues(t, 5, l.state(mail).Skipped)
 		require.Equal(t, 1, l.m.Summary().JobRows, "the leased job")
@@ -324,7 +324,8 @@ func TestAFullTableStillDrains(t *testing.T) {
 		l.requireLimit("queues.max_jobs")
 		advance(time.Second)
 		l.receive(all, "0/1 1/1 2/1 3/1 4/1 5/1 6/1")
-		l.d.Sweep(l.ctx)
+		_, err := l.d.Cancel(l.ctx, mail, []record.Offset{7, 8, 9})
+		require.NoError(t, err)
 		l.receive(all, "10/1 11/1")
 	})
 }
@@ -365,7 +366,7 @@ func TestARewindEndsTheLeaseOfADeletedRecord(t *testing.T) {
 		receipt := l.receiveAfter(0, "0/1")
 		require.NoError(t, l.change(mail, dispatch.Change{Op: entry.Rewind}))
 		l.schedule(time.Hour, 1) // moves the queue's Next past the job
-		l.apply(entry.SetLowest(1))
+		l.deleteBelow(1)
 		l.ack(dispatch.Extend, receipt, machine.Stale)
 	})
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/logd-io/logd/internal/base/wait"
 	"github.com/logd-io/logd/internal/replica/state/jobs"
 	"github.com/logd-io/logd/internal/replica/state/machine"
+	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/replica/store/pack"
 	"github.com/logd-io/logd/internal/wire/record"
 )
@@ -31,12 +32,12 @@ func (m Move) due(now record.Millis) (record.Millis, error) {
 }
 
 // ageOf returns the age at which a topic's jobs lose their records, or 0.
-func (m Move) ageOf(c record.TopicConfig) time.Duration {
+func (m Move) ageOf(t *catalog.Topic) time.Duration {
 	switch {
-	case c.KeepUnfinished:
+	case t.KeepsUnfinished():
 		return 0
-	case c.HasOwnRetention():
-		return c.RetainAge
+	case t.Config.HasOwnRetention():
+		return t.Config.RetainAge
 	}
 	return m.ClusterAge
 }
@@ -54,7 +55,7 @@ func (d *Dispatcher) Move(ctx context.Context, name record.Consumer, offsets []r
 	}
 	var chosen []record.Offset
 	for _, offset := range slices.Compact(slices.Sorted(slices.Values(offsets))) {
-		ok, err := in.mayMove(ctx, offset, due, m.ageOf(in.Topic.Config))
+		ok, err := in.mayMove(ctx, offset, due, m.ageOf(&in.Topic))
 		if err != nil {
 			return 0, err
 		}

@@ -46,7 +46,8 @@ func TestARefusedMoveChangesNoJob(t *testing.T) {
 		l.fill(2)
 		offsets := []record.Offset{0, 1, 2}
 		advance(time.Minute)
-		_, err := l.d.Move(l.ctx, mail, offsets, dispatch.Move{Delay: 119 * time.Minute, ClusterAge: 2 * time.Hour})
+		l.apply(entry.ChangeTopic(entry.TopicChange{Op: entry.Update, Name: "orders", Config: record.TopicConfig{RetainAge: 2 * time.Hour}, Fields: record.SetsRetainAge}))
+		_, err := l.d.Move(l.ctx, mail, offsets, dispatch.Move{Delay: 119 * time.Minute})
 		require.ErrorContains(t, err, "keeps its record for only 2h")
 		_, err = l.d.Move(l.ctx, mail, offsets, dispatch.Move{At: time.Now().AddDate(2, 0, 0).UnixNano()})
 		require.ErrorContains(t, err, "366 days")

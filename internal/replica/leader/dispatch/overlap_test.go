@@ -75,7 +75,7 @@ func TestTheReceiptOfADeletedRecordIsStaleAfterARewind(t *testing.T) {
 		r := l.receive(all, "0/1 1/1 2/1")
 		l.set(record.SetsMaxOpen, record.QueueConfig{MaxOpen: 1})
 		require.NoError(t, l.change(mail, dispatch.Change{Op: entry.Rewind}))
-		l.apply(entry.SetLowest(3))
+		l.deleteBelow(3)
 		l.ack(dispatch.Done, r[2], machine.Stale)
 	})
 }
@@ -86,7 +86,7 @@ func TestGivingUpADeletedRecordReportsARefusal(t *testing.T) {
 		l.d.Lead(l.term)
 		l.fill(1)
 		receipts := l.receive(all, "0/1")
-		l.apply(entry.SetLowest(1))
+		l.deleteBelow(1)
 		time.AfterFunc(time.Second/2, func() { l.changeTopic(entry.Delete, "orders") })
 		_, _, err := l.d.Ack(l.ctx, mail, dispatch.Ack{Action: dispatch.GiveUp, Receipts: receipts})
 		l.requireRefused(machine.Moved, err)

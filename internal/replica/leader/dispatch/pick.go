@@ -441,6 +441,8 @@ func (p *pick) admit(j *jobs.Job, a record.Action) bool {
 	case a == record.Cancel, j.End() == j.Offset+1:
 		// The job needs no new row. Refusing it would keep a full table from draining (Q4).
 		return true
+	case a == record.Lease && p.stopsForDeadJobs():
+		return false
 	case a == record.Delay && p.canReadAhead(),
 		a == record.Block && quota.CanBlock(),
 		a == record.Lease && quota.CanLease(p.summary.Rows):

@@ -228,6 +228,9 @@ func (rc *receiver) takeOnce(ctx context.Context) (*pick, error) {
 	if err := rc.confirm(ctx, p.round); err != nil {
 		return nil, err
 	}
+	if err := p.lossError(); err != nil {
+		return nil, err
+	}
 	isIdle := p.isIdle()
 	err = p.handOut(ctx)
 	switch {
@@ -271,6 +274,9 @@ func (r *round) reviewAndPick(rc *receiver) (_ *pick, expired []record.Mark, _ e
 	// Only the round can tell, since by_key may be set at any time.
 	if rc.keys == nil && r.sharesKeys() {
 		return nil, nil, errSharesKeys
+	}
+	if p := r.reportLoss(rc); p != nil {
+		return p, nil, nil
 	}
 	if !r.Consumer.Paused {
 		expired = r.review()

@@ -114,6 +114,7 @@ func (s *topics) removeConsumers(all []*Consumer, result *Result) {
 	for _, c := range slices.Backward(all) {
 		if c.Queue {
 			s.queues.remove(c.Consumer)
+			s.touchQueues(c.Topic)
 			s.owners.Replace(c, nil)
 			s.JobRows -= c.JobRows
 		}
@@ -250,6 +251,7 @@ func (m *Machine) createConsumer(change *entry.ConsumerChange, result *Result) V
 	if c.LastTick == 0 { // a restored queue continues its schedule
 		c.restartTicks(change.Time)
 	}
+	s.noteCreator(c, change)
 	c = s.insertConsumer(c)
 	if c.Queue && s.Format >= entry.FormatTables {
 		c.Run = entry.Run{ID: c.Epoch, First: c.Progress.FirstOpen()}
@@ -278,6 +280,7 @@ func (s *topics) configure(c *Consumer, change *entry.ConsumerChange) Verdict {
 	if next.Cron != c.Cron || next.CronZone != c.CronZone {
 		next.restartTicks(change.Time)
 	}
+	next.IsOfReader = c.IsOfReader && change.IsByReader
 	if !next.SkipOverlap {
 		next.TickEnd = 0
 	}
