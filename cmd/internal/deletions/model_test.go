@@ -93,10 +93,9 @@ type item struct {
 	letter        *letter // nil unless it is one
 	isFromCluster bool    // it is a tick or a dead letter
 
-	restoredAt        time.Time // zero unless it was restored
-	cloneOf           *item     // nil unless it is in a backup, or was restored
-	isRenamed         bool      // it was restored under another name than the one in its headers
-	isDeletionUnknown bool      // it was restored from a backup that lacks its key's tombstone
+	restoredAt time.Time // zero unless it was restored
+	cloneOf    *item     // nil unless it is in a backup, or was restored
+	isRenamed  bool      // it was restored under another name than the one in its headers
 
 	step int // orders the records of different partitions; 0 until the next check
 }
