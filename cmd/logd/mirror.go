@@ -172,17 +172,18 @@ The target then has every record that the source has acknowledged. It accepts pr
 consumers, and refuses mirrors from this source. You may retry the command, but not undo it.
 
 If the source does not respond or a topic is stopped, the command prints for each topic the last
-offset copied and the last one seen in the source. It then promotes only with -force.`,
+offset copied and the last one seen in the source. It then promotes only with -force, and the topics
+leave a gap, so that no new record gets the offset of a lost one.`,
 		Examples: `mirror promote -config mirror.hcl
 mirror promote -to b1:8400 -force`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			format := cli.FormatFlag(fs)
 			peer := fs.String("cluster", "", sourceUsage)
 			force := fs.Bool("force", false, "promote even if the target may lack records")
+			jumpTo := gapFlag(fs)
 			return bindMirror(fs, env, nil).action(needsTarget, func(ctx context.Context, m *mirror.Mirror, _ []string) error {
-				if *format == cli.Table {
-					warnf(env)("stop Kafka's consumers first, before any proxy moves to the target: " +
-						"one that keeps running may skip new records, if the target lacks some that it has read")
+				if jumpTo() == 0 {
+					m.LeaveNoGap()
 				}
 				progress := cli.ShowElapsed(env, "copying the last records and promoting")
 				s, err := m.Promote(ctx, *peer, *force)
@@ -192,7 +193,8 @@ mirror promote -to b1:8400 -force`,
 				} else if err != nil {
 					return err
 				}
-				return errors.Join(writeMirror(env.Stdout, *format, &s), err)
+				err = errors.Join(writeMirror(env.Stdout, *format, &s), err)
+				return err
 			})
 		},
 	}

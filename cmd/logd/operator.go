@@ -180,8 +180,8 @@ func forceVoteCommand() cli.Command {
 all voters respond. Its /readyz names the silent voters. Start them if you can.
 
 If they are lost permanently, this command makes the node at -address vote for the most
-complete node that responds. Acknowledged records that only the silent voters have are LOST,
-and new records get their offsets. Afterwards remove those voters, and restart the proxies.
+complete node that responds. Acknowledged records that only the silent voters have are LOST.
+The topics leave a gap in their place. Afterwards remove those voters, and restart the proxies.
 
 The command needs no leader, but a majority of the voters must be up. It needs a certificate
 of role admin, and the node writes it to its audit log.`,

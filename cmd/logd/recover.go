@@ -8,6 +8,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/logd-io/logd/cmd/internal/inspect"
 	"github.com/logd-io/logd/cmd/internal/recovery"
@@ -17,6 +18,7 @@ import (
 	"github.com/logd-io/logd/internal/node/bootstrap"
 	"github.com/logd-io/logd/internal/replica/offline"
 	"github.com/logd-io/logd/internal/replica/store/bucket/s3"
+	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/pkg/agent"
 	"github.com/logd-io/logd/pkg/vfs"
 )
@@ -52,7 +54,8 @@ cluster, and clients that reach them would not notice. Make sure that the old no
 or wipe them.
 
 Cursors and queues resume from this node's state. The new cluster refuses the old cluster's
-tokens (done and receipt), so unfinished records are redelivered.
+tokens (done and receipt), so unfinished records are redelivered. New records get offsets beyond
+those of any lost ones, and the new cluster has the newest format.
 
 If the cluster has a bucket, give -take-over and the bucket's settings. The command refuses a node
 that is older than the restore point: use 'logd restore' then.
@@ -70,6 +73,7 @@ recover -yes /var/lib/logd/data`,
 			corrupt := fs.Bool("accept-damage", false, "continue although data is corrupt or missing: save the intact records, and list the lost ones")
 			format := cli.FormatFlag(fs)
 			settings := bucketFlags(fs, env)
+			jumpTo := gapFlag(fs)
 			takeOver := fs.Bool("take-over", false, "continue in the old cluster's bucket")
 			withoutBucket := fs.Bool("without-bucket", false, "continue without the old cluster's bucket; if packs are evicted, that needs -accept-damage")
 			var others listFlag
@@ -93,6 +97,7 @@ recover -yes /var/lib/logd/data`,
 					opt.Prepare = func(o *inspect.Node) error { return o.UseBucket(ctx, settings.retrying(env, store), false) }
 				}
 				return withStoppedNode(args, func(o *inspect.Node) error {
+					o.JumpTo = jumpTo()
 					plan, err := recovery.NewPlan(o, opt)
 					if err != nil {
 						return err
@@ -127,6 +132,7 @@ type rebuildResult struct {
 	FormerID  string              `json:"former_cluster_id"`
 	Rebuilt   bool                `json:"recovered"` // false: with -dry-run
 	Lost      []offline.Loss      `json:"lost,omitempty"`
+	JumpTo    record.Offset       `json:"next_offsets_from,omitempty"`
 
 	// Only the salvage of a corrupt log sets these.
 	KeptDir           string   `json:"kept_dir,omitempty"`
@@ -139,7 +145,6 @@ func rebuild(env cli.Env, o *inspect.Node, plan *recovery.Plan, yes, dryRun bool
 		if err := writeRebuildPlan(env.Stdout, plan); err != nil {
 			return err
 		}
-		fmt.Fprintln(env.Stdout, "Stop Kafka's consumers first: one that runs through the recovery may skip new records.")
 	}
 	result := rebuildResult{
 		Survivors: plan.Survivors, NodeID: plan.NodeID, ClusterID: plan.Cluster, FormerID: plan.Former, Rebuilt: !dryRun, Lost: plan.Lost, KeptDir: plan.KeptDir,
@@ -160,6 +165,11 @@ func rebuild(env cli.Env, o *inspect.Node, plan *recovery.Plan, yes, dryRun bool
 			return err
 		}
 	}
+	if o.JumpTo != 0 { // the operator may have taken long to answer
+		o.JumpTo = record.JumpTarget(time.Now())
+	}
+	result.JumpTo = o.JumpTo
+	nextOffsets := "    Next offsets: " + nextOffsetFact(o.JumpTo).Value + ".\n"
 	progress := cli.ShowElapsed(env, "recovering")
 	err := plan.Run(o)
 	progress.Stop()
@@ -167,14 +177,14 @@ func rebuild(env cli.Env, o *inspect.Node, plan *recovery.Plan, yes, dryRun bool
 		return err
 	}
 	if plan.Salvage != nil {
-		return format.Answer(env.Stdout, result, fmt.Sprintf("==> Recovered: %s is cluster %s now.\n"+kafkaAdvice+
+		return format.Answer(env.Stdout, result, fmt.Sprintf("==> Recovered: %s is cluster %s now.\n"+nextOffsets+
 			"    Start the node, and restart any separate proxies. Other nodes must join with empty data directories.\n"+
 			"    %s has the original files, and this list as %s.\n"+
 			"    No erasure reaches that folder: move it away once you have checked the server.\n",
 			plan.NodeID, plan.Cluster, plan.KeptDir, offline.ReportFile))
 	}
-	return format.Answer(env.Stdout, result, fmt.Sprintf("==> Recovered: %s is cluster %s now.\n"+kafkaAdvice+
-		"    Start the node. Move the data directories of the other nodes aside, and keep them until these nodes vote.\n%s    Then restart the proxies, and start the consumers last.\n",
+	return format.Answer(env.Stdout, result, fmt.Sprintf("==> Recovered: %s is cluster %s now.\n"+nextOffsets+
+		"    Start the node. Move the data directories of the other nodes aside, and keep them until these nodes vote.\n%s    Then restart the proxies.\n",
 		plan.NodeID, plan.Cluster, joinAdvice))
 }
 

@@ -58,6 +58,7 @@ restore -from s3://logs/prod -from-endpoint http://127.0.0.1:9000 data`,
 			fs.StringVar(&r.Name, "name", "node1", "`name` in the node's certificate; logd serve accepts any. Default: node1")
 			fs.BoolVar(&r.AcceptDamage, "accept-damage", false, "continue although objects are missing or corrupt: their records are lost")
 			fs.BoolVar(&r.SkipIfRestored, "skip-if-restored", false, "succeed without any change if a restore from this source has finished in the directory; for init containers")
+			jumpTo := gapFlag(fs)
 			takeOver := fs.Bool("take-over", false, "continue in the source's prefix; the old cluster must be stopped")
 			return func(ctx context.Context, args []string) error {
 				switch {
@@ -71,6 +72,7 @@ restore -from s3://logs/prod -from-endpoint http://127.0.0.1:9000 data`,
 					return validate.Show(env, err)
 				}
 				r.Home = args[0]
+				r.JumpTo = jumpTo()
 				return restore(ctx, env, r, target, from, to, *takeOver, *format)
 			}
 		},
@@ -162,8 +164,9 @@ func writeRestored(env cli.Env, r *offline.Restore, out *offline.RestoreResult) 
 		{Name: "Topics", Value: fmt.Sprint(out.Topics)},
 		{Name: "Cursors and Queues", Value: fmt.Sprint(out.Consumers)},
 		{Name: "Records", Value: syntax.Size(uint64(out.Bytes)) + " " + location},
+		nextOffsetFact(out.JumpTo),
 	})
-	_, err := fmt.Fprintf(env.Stderr, kafkaAdvice+"    Changes after the restore point are not restored, so repeat later erasures.\n"+
-		"    Start logd serve, or logd agent with a certificate for %s, on this directory. Give it %s.\n%s    Then restart the proxies, and start the consumers last.\n", r.Name, setting, joinAdvice)
+	_, err := fmt.Fprintf(env.Stderr, "    Changes after the restore point are not restored, so repeat later erasures.\n"+
+		"    Start logd serve, or logd agent with a certificate for %s, on this directory. Give it %s.\n%s    Then restart the proxies.\n", r.Name, setting, joinAdvice)
 	return cmp.Or(failed, err)
 }

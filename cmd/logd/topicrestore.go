@@ -15,6 +15,7 @@ import (
 	"github.com/logd-io/logd/internal/clients/cli"
 	"github.com/logd-io/logd/internal/replica/export"
 	"github.com/logd-io/logd/internal/replica/store/bucket"
+	"github.com/logd-io/logd/internal/wire/record"
 )
 
 func topicRestoreCommand() cli.Command {
@@ -28,8 +29,8 @@ point in a bucket; 'logd bucket points' lists those.
 
 The command first imports the topic into -work-dir, which needs space for its records. It applies
 the erasures there, shows what returns, and asks. Without a terminal and -yes, it stops there.
-Stop the topic's Kafka consumers first, also those without a group: they would skip new records.
-Until it has finished, other clients get errors that they may retry. If it is interrupted,
+New records get offsets beyond those of the lost ones, so readers may keep running.
+Until the command has finished, clients get errors that they may retry. If it is interrupted,
 repeat it: it resumes. -abort deletes what it has copied, and lets the clients in again. If
 -replace has already deleted the topic, restore replaced.logd from -work-dir to get that back.
 
@@ -58,6 +59,7 @@ topic restore -abort -work-dir w orders`,
 			fs.BoolVar(&c.Replace, "replace", false, "back up and delete the present topic and its dead letters")
 			fs.StringVar(&c.As, "as", "", "restore under this `name`. Its queues add no periodic jobs")
 			fs.Func("retain-age", "`duration` for which the restored topic keeps records; 0: no age of its own. Default: as in the source", parseInto(&c.RetainAge, syntax.ParseDuration))
+			c.jumpTo = gapFlag(fs)
 			fs.BoolVar(&c.isAbort, "abort", false, "end an unfinished restore, and delete what it has copied")
 			return c.run
 		},
@@ -72,6 +74,7 @@ type topicRestoreCall struct {
 	format  *cli.Format
 	bucket  *sourceBucket
 	yes     *bool
+	jumpTo  func() record.Offset
 
 	dataDir, input, erasuresFile string
 	hasNoErasures, isAbort       bool
@@ -152,6 +155,7 @@ func (c *topicRestoreCall) restoreBackup(ctx context.Context) error {
 
 func (c *topicRestoreCall) restore(ctx context.Context) error {
 	c.Approve = c.approve
+	c.JumpTo = c.jumpTo()
 	c.OnStep = func(s topicrestore.Step) { cli.Warn(c.env, string(s)) }
 	result, err := topicrestore.Run(ctx, c.env, c.connect, c.Options)
 	if err != nil {

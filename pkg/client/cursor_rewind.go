@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/logd-io/logd/internal/clients/jobrange"
+	"github.com/logd-io/logd/internal/wire/apiconf"
 	"github.com/logd-io/logd/internal/wire/topiclist"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
@@ -21,6 +22,10 @@ func (c *Cursor) RewindTo(ctx context.Context, to Bound) (*logv1.Cursor, error) 
 	switch {
 	case topiclist.IsSum(described) && jobrange.IsTime(to.at):
 		req.Time = new(jobrange.UnixNano(to.at))
+	case to.at.FromEnd && described.GetGapOffsets() > 0 && !topiclist.IsSum(described):
+		var gaps []*logv1.OffsetRange
+		gaps, err = topic.Gaps(ctx)
+		req.Offset = apiconf.OverGaps(to.at, gaps, described.GetNext()).Resolve(described.GetLowest(), described.GetNext(), 0)
 	case to.at.Time.IsZero():
 		req.Offset = to.at.Resolve(described.GetLowest(), described.GetNext(), 0)
 		err = topiclist.CheckSingle(described)

@@ -81,7 +81,7 @@ func (s *session) appendLateStart(bindings []entry.Binding, b *nodev1.MirrorBatc
 	}
 	p := s.current.find(b.GetTopic())
 	isStreamed := p != nil && p.isFlowing() && p.source.GetId() == b.GetTopicId()
-	if !isStreamed || !p.isFirstCopy() { // the target refuses a gap
+	if !isStreamed || !p.isFirstCopy() || b.GetFirstOffset() == p.passGap(asked) { // the target refuses a gap
 		return bindings
 	}
 	s.warnOfSkip(p.name, asked, b.GetFirstOffset())

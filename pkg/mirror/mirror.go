@@ -27,6 +27,8 @@ type Mirror struct {
 	period         time.Duration // between two surveys, before comparison.extraPause is added
 	resume         time.Time     // when the rate allows the next copy
 
+	leavesNoGap bool
+
 	last                     atomic.Pointer[Status]
 	records, bytes, failures atomic.Uint64
 }

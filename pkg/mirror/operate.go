@@ -87,8 +87,8 @@ func (m *Mirror) Status(ctx context.Context, peer string) (Status, error) {
 }
 
 // Promote fails over to the target. It catches up, seals the source, copies the rest, and sets the
-// target's fence. If a step fails, it returns the status with ErrIncomplete, unless force is set. It may
-// be retried after any failure.
+// target's fence. If a step fails, it returns the status with ErrIncomplete, unless force is set. The topics then
+// leave a gap, so that no new record gets the offset of a lost one. It may be retried after any failure.
 func (m *Mirror) Promote(ctx context.Context, peer string, force bool) (Status, error) {
 	c, sourceErr := m.inspect(ctx, peer)
 	if c == nil {
@@ -109,8 +109,16 @@ func (m *Mirror) Promote(ctx context.Context, peer string, force bool) (Status, 
 		drainErr = m.drain(ctx, c.link, force)
 	}
 	// A promoted target refuses every mirror, so the records that it lacks now can never be copied.
-	if drainErr == nil || force || errors.Is(drainErr, ErrPromoted) {
-		if err := m.target.require(ctx, entry.MirrorChange{Op: entry.Promote, Peer: c.link.GetPeer(), Patterns: c.link.GetPatterns()}); err != nil {
+	promotion := entry.MirrorChange{Op: entry.Promote, Peer: c.link.GetPeer(), Patterns: c.link.GetPatterns()}
+	isComplete := drainErr == nil || errors.Is(drainErr, ErrPromoted)
+	if force && !isComplete {
+		var err error
+		if promotion.JumpTo, err = m.forcedJump(c.target); err != nil {
+			return Status{}, err
+		}
+	}
+	if isComplete || force {
+		if err := m.target.require(ctx, promotion); err != nil {
 			return Status{}, fmt.Errorf("%w; the source may be sealed: retry the promotion", err)
 		}
 	}

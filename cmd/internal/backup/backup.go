@@ -208,6 +208,7 @@ func exportTopic(t *nodev1.BackupTopic) export.Topic {
 		EndsWithErasedKey: t.GetEndsWithErasedKey(),
 		KeepsNulls:        t.GetKeepsNulls(),
 		HasTransactions:   t.GetHasTransactions(),
+		Gaps:              record.GapsOf(t.GetGaps()).Within(record.Offset(t.GetFirst()), record.Offset(t.GetNext())),
 	}
 }
 

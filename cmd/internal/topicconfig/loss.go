@@ -7,6 +7,7 @@ import (
 
 	"github.com/logd-io/logd/internal/base/syntax"
 	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/wire/apiconf"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
 )
@@ -63,7 +64,7 @@ func ageWarnings(t *logv1.Topic, s client.TopicSettings) (lines []string) {
 		bound = "up to "
 	}
 	if n := p.GetRecords(); n > 0 {
-		lines = append(lines, fmt.Sprintf("%s permanently deletes %s%d of the %d records of topic %s now.", period, bound, n, t.GetNext()-t.GetLowest(), t.GetName()))
+		lines = append(lines, fmt.Sprintf("%s permanently deletes %s%d of the %d records of topic %s now.", period, bound, n, apiconf.Records(t), t.GetName()))
 	}
 	if n := p.GetScheduledJobs(); n > 0 {
 		lines = append(lines, fmt.Sprintf("%s deletes %s%d of the scheduled or delayed jobs of topic %s before they are due; -keep-unfinished keeps them.", period, bound, n, t.GetName()))
@@ -92,7 +93,7 @@ func followsCluster(t *logv1.Topic, s client.TopicSettings) bool {
 
 // otherLossWarnings describes what happens to pinned jobs, and what the cluster's size and compaction delete.
 func otherLossWarnings(t *logv1.Topic, s client.TopicSettings) (lines []string) {
-	hasRecords := t.GetNext() > t.GetLowest()
+	hasRecords := apiconf.Records(t) > 0
 	lowersSize := s.RetainSize != nil && *s.RetainSize > 0 && *s.RetainSize < t.GetRetainBytes()
 	if lowersSize && t.GetPinnedJobs() > 0 {
 		lines = append(lines, fmt.Sprintf("The %d pinned jobs of topic %s count towards its size. Beyond %s, its queues forget their dead jobs, and then it refuses produces.",

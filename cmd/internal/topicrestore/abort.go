@@ -38,7 +38,7 @@ func Abort(ctx context.Context, connect *cli.Connect, topic, dir string) (*Abort
 	result := &AbortResult{Topic: topic}
 	for _, l := range d.GetLinks() {
 		if l.GetRestore() && entry.MirrorOp(l.GetState()) == entry.Follow && l.GetPatterns()[0] == topic {
-			if err := c.end(ctx, entry.Abort, l.GetPeer(), topic); err != nil {
+			if err := c.abort(ctx, l.GetPeer(), topic); err != nil {
 				return nil, err
 			}
 			result.IsAborted = true

@@ -13,7 +13,6 @@ import (
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/machine"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
-	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
@@ -27,6 +26,7 @@ type cluster struct {
 	connect *cli.Connect
 	leader  *leaderconn.Client
 	id      string   // "" before the first description
+	format  uint32   // as of the last description
 	nodes   []string // their addresses, as of the last description
 }
 
@@ -81,6 +81,7 @@ func (c *cluster) describeWith(ctx context.Context, req *nodev1.DescribeRequest)
 	slices.SortFunc(d.GetTopics(), func(a, b *nodev1.MirrorTopic) int { return strings.Compare(a.GetName(), b.GetName()) })
 	c.id = d.GetClusterId()
 	c.nodes = d.GetAddresses()
+	c.format = d.GetFormat()
 	return &d, nil
 }
 
@@ -177,18 +178,22 @@ func (c *cluster) clear(ctx context.Context, peer, topic string, id uint64) erro
 	return fmt.Errorf("the cluster refuses: %s", refusal)
 }
 
+func (c *cluster) abort(ctx context.Context, peer, topic string) error {
+	return c.end(ctx, entry.MirrorChange{Op: entry.Abort, Peer: peer, Patterns: entry.Patterns{topic}})
+}
+
 // end promotes or aborts.
-func (c *cluster) end(ctx context.Context, op entry.MirrorOp, peer, topic string) error {
-	refusal, err := c.change(ctx, entry.MirrorChange{Op: op, Peer: peer, Patterns: entry.Patterns{topic}})
+func (c *cluster) end(ctx context.Context, change entry.MirrorChange) error {
+	refusal, err := c.change(ctx, change)
 	switch {
 	case err != nil || refusal == "":
 		return err
 	case refusal != machine.NotFollowing.String():
 		return fmt.Errorf("the cluster refuses to end the restore: %s", refusal)
-	case op == entry.Promote:
+	case change.Op == entry.Promote:
 		return errAborted
 	}
-	return fmt.Errorf("nothing was aborted: the restore of topic %q has just finished", topic)
+	return fmt.Errorf("nothing was aborted: the restore of topic %q has just finished", change.Patterns[0])
 }
 
 // retention returns the limits for topics without their own.
@@ -199,13 +204,4 @@ func (c *cluster) retention(ctx context.Context) (limits *nodev1.Retention, err 
 		return err
 	})
 	return limits, err
-}
-
-// groups returns the Kafka groups that use a topic, or with "" all groups.
-func (c *cluster) groups(ctx context.Context, topic string) (all []*logv1.Group, err error) {
-	err = c.call(ctx, func(ctx context.Context) (err error) {
-		all, err = c.leader.Groups(ctx, topic)
-		return err
-	})
-	return all, err
 }

@@ -13,7 +13,6 @@ import (
 	"github.com/logd-io/logd/internal/wire/apiconf"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/internal/wire/record"
-	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 
 // Plan says what a restore brings back, and what it deletes.
@@ -80,7 +79,7 @@ func (j *job) makePlan(ctx context.Context) (*Plan, error) {
 	if err := checkNulls(imported, d); err != nil {
 		return nil, err
 	}
-	if err := j.noteReturns(ctx, p, imported); err != nil {
+	if err := j.noteReturns(ctx, p, imported, d); err != nil {
 		return nil, err
 	}
 	if err := j.notePresent(ctx, p, d); err != nil {
@@ -89,11 +88,7 @@ func (j *job) makePlan(ctx context.Context) (*Plan, error) {
 	if err := j.checkSharedSize(ctx, p.SharedBytes); err != nil {
 		return nil, err
 	}
-	if j.name() != j.Topic { // the members read the original
-		return p, nil
-	}
-	// The deletion of a topic has taken its cursors along, so only the source knows which groups have read it.
-	return p, j.checkGroups(ctx, "", func(g *logv1.Group) bool { return slices.Contains(p.Groups, g.GetName()) })
+	return p, nil
 }
 
 // noteLastErasure refuses -no-erasures if the cluster has erased records since the source was made, or cannot rule that out (U2).
@@ -119,10 +114,13 @@ func (j *job) noteLastErasure(ctx context.Context, p *Plan) error {
 		finding, p.SourceTime.Format(offline.PointTimeLayout))
 }
 
-// checkNulls refuses a topic whose null values the cluster would take for tombstones. The copy would stop for them too, but
+// checkNulls refuses a topic whose null values or gaps the cluster cannot store. The copy would stop for them too, but
 // only after the restore has deleted the present topic.
 func checkNulls(imported, target *description) error {
 	for _, t := range imported.GetTopics() {
+		if t.GetGaps() != nil && target.GetFormat() < entry.Format6 {
+			return fmt.Errorf("nothing was changed: topic %q has a gap, which needs format 6: run logd operator upgrade first", t.GetName())
+		}
 		if t.GetCompaction().GetKeptNullsEnd() > 0 && target.GetFormat() < entry.Format6 {
 			return fmt.Errorf("nothing was changed: topic %q has null values from before format 5, which need format 6: run logd operator upgrade first", t.GetName())
 		}
@@ -130,7 +128,7 @@ func checkNulls(imported, target *description) error {
 	return nil
 }
 
-func (j *job) noteReturns(ctx context.Context, p *Plan, imported *description) error {
+func (j *job) noteReturns(ctx context.Context, p *Plan, imported, present *description) error {
 	limits, err := j.cluster.retention(ctx)
 	if err != nil {
 		return err
@@ -144,6 +142,7 @@ func (j *job) noteReturns(ctx context.Context, p *Plan, imported *description) e
 		if err != nil {
 			return err
 		}
+		age = cmp.Or(present.declaredAge(name), age)
 		sum := &p.Returns[slices.IndexFunc(p.Returns, func(r ReturningTopic) bool { return r.Name == name })]
 		if err := cmp.Or(j.addPartition(ctx, sum, t, age), p.addConsumers(t)); err != nil {
 			return err
@@ -176,7 +175,7 @@ func ageOf(imported *description, t *nodev1.MirrorTopic, clusterAge time.Duratio
 
 func (j *job) addPartition(ctx context.Context, sum *ReturningTopic, t *nodev1.MirrorTopic, age time.Duration) error {
 	sum.Partitions++
-	sum.Offsets += t.GetNext() - t.GetLowest()
+	sum.Offsets += readableOffsets(t)
 	if age == 0 {
 		return nil
 	}
@@ -191,7 +190,7 @@ func (j *job) addPartition(ctx context.Context, sum *ReturningTopic, t *nodev1.M
 		if err != nil {
 			return err
 		}
-		sum.Expired += max(firstKept, first) - first
+		sum.Expired += record.GapsOf(t.GetGaps()).Count(record.Offset(first), record.Offset(firstKept))
 		sum.AgeSeconds = max(sum.AgeSeconds, age.Seconds())
 		return nil
 	})

@@ -11,6 +11,7 @@ import (
 
 	"github.com/logd-io/logd/cmd/internal/backup"
 	"github.com/logd-io/logd/internal/base/files"
+	"github.com/logd-io/logd/internal/base/syntax"
 	"github.com/logd-io/logd/internal/base/wait"
 	"github.com/logd-io/logd/internal/clients/cli"
 	"github.com/logd-io/logd/internal/replica/state/entry"
@@ -49,7 +50,7 @@ func (j *job) presentTopics(ctx context.Context, d *description) (sorted []*pres
 			byName[name] = t
 		}
 		t.partitions++
-		t.offsets += row.GetNext() - row.GetLowest()
+		t.offsets += readableOffsets(row)
 		t.consumers += consumerCount(row)
 		t.isWritten = t.isWritten || row.GetNext() > 0
 		if row.GetName() != name {
@@ -77,8 +78,6 @@ func (j *job) obstacleOf(ctx context.Context, t *nodev1.MirrorTopic) (string, er
 	switch {
 	case listed.GetProtected():
 		return "is protected: remove it from topics.protect on every node and reload", err
-	case t.GetDeclared():
-		return "has a topic block in the configuration: remove that on every node and reload", err
 	case apiconf.FromNode(t).AppendOnly:
 		return "is append-only: end that with logd topic set -append-only=false", err
 	}
@@ -87,6 +86,9 @@ func (j *job) obstacleOf(ctx context.Context, t *nodev1.MirrorTopic) (string, er
 
 // checkPresent returns the topics that stand in the way, or the reason why the restore must not begin.
 func (j *job) checkPresent(ctx context.Context, d *description) ([]*presentTopic, error) {
+	if err := j.checkFormat(d); err != nil {
+		return nil, err
+	}
 	name := j.name()
 	switch l := d.holder(name); {
 	case l == nil:
@@ -104,7 +106,10 @@ func (j *job) checkPresent(ctx context.Context, d *description) ([]*presentTopic
 	if err := checkDeletions(topics, j.Replace); err != nil {
 		return nil, err
 	}
-	return topics, j.checkGroups(ctx, name, func(*logv1.Group) bool { return true })
+	if age := d.declaredAge(name); age != 0 && j.RetainAge != nil && *j.RetainAge != age {
+		return nil, fmt.Errorf("topic %q has a topic block, which would replace -retain-age by %s; change the block, or restore under another name with -as", name, syntax.Duration(age))
+	}
+	return topics, nil
 }
 
 func checkDeletions(topics []*presentTopic, mayReplace bool) error {
@@ -121,17 +126,16 @@ func checkDeletions(topics []*presentTopic, mayReplace bool) error {
 	return nil
 }
 
-// checkGroups refuses a concerned group with members, among those of a topic or, with "", among all. A member keeps its own
-// offsets in memory, and would commit them over the restored ones.
-func (j *job) checkGroups(ctx context.Context, topic string, isConcerned func(*logv1.Group) bool) error {
-	groups, err := j.cluster.groups(ctx, topic)
-	for _, g := range groups {
-		if g.GetMemberCount() > 0 && isConcerned(g) {
-			return fmt.Errorf("the Kafka group %q of topic %q has members (%d), which would keep their present offsets; stop them until the restore has finished",
-				g.GetId(), j.name(), g.GetMemberCount())
-		}
+// declaredAge returns the age that a topic block may give the named topic once it is restored, or 0.
+func (d *description) declaredAge(name string) time.Duration {
+	if t := d.row(name); t.GetDeclared() {
+		return apiconf.FromNode(t).RetainAge
 	}
-	return err
+	return 0
+}
+
+func readableOffsets(t *nodev1.MirrorTopic) uint64 {
+	return record.GapsOf(t.GetGaps()).Count(record.Offset(t.GetLowest()), record.Offset(t.GetNext()))
 }
 
 // clear saves and deletes the present topic and its dead letters. The link has fenced their clients, so the backup misses nothing.
@@ -171,7 +175,7 @@ func (j *job) giveUp(ctx context.Context, why error) error {
 	if j.dir.hasReplaced() {
 		return why
 	}
-	if err := j.cluster.end(ctx, entry.Abort, j.dir.state.Peer, j.name()); err != nil {
+	if err := j.cluster.abort(ctx, j.dir.state.Peer, j.name()); err != nil {
 		return err
 	}
 	return fmt.Errorf("%w, and has changed nothing: %w", errAborted, why)

@@ -29,7 +29,9 @@ type Options struct {
 	// which the cluster checks.
 	Erasures  *Erasures
 	RetainAge *time.Duration // replaces the topic's age; may be nil
-	Replace   bool           // allows the deletion of the present topic and its dead letters
+	// JumpTo is the record.JumpTarget for the partitions whose end the cluster does not know; 0: they continue where the source ends.
+	JumpTo  record.Offset
+	Replace bool // allows the deletion of the present topic and its dead letters
 
 	// Approve is called before the cluster changes, and an error cancels the restore. A resumed restore does not ask again.
 	Approve func(*Plan) error
@@ -68,6 +70,8 @@ type Result struct {
 	*Plan
 	// Replaced names the backup of what the restore has deleted, if anything.
 	Replaced string `json:"replaced_backup,omitempty"`
+	// Continues has the partitions whose new records follow a gap.
+	Continues []Continuation `json:"continues,omitempty"`
 	// WasFinished says that an earlier run has finished the restore.
 	WasFinished bool `json:"was_finished,omitempty"`
 }
@@ -121,7 +125,7 @@ func (j *job) run(ctx context.Context) (*Result, error) {
 	case link == entry.Follow:
 		return j.resume(ctx)
 	case link == entry.Promote && isSame && present.isRestoredBy(saved.Peer):
-		return j.finish(true)
+		return j.finish(ctx, true)
 	case j.dir.hasReplaced():
 		return nil, fmt.Errorf("%s has the backup of a topic that an earlier restore has replaced; give another -work-dir, or move that file away", j.dir.replacedFile())
 	case link != 0, !isSame, !saved.IsImported:
@@ -207,15 +211,15 @@ func (j *job) resume(ctx context.Context) (*Result, error) {
 			return nil, fmt.Errorf("%w\nThe restore is unfinished, and the clients of topic %q wait. Repeat the command to resume it, or end it with -abort", cli.Explain(err), j.name())
 		}
 	}
-	return j.finish(false)
+	return j.finish(ctx, false)
 }
 
 func (j *job) promote(ctx context.Context) error {
 	j.step(Promoting)
-	return j.cluster.end(ctx, entry.Promote, j.dir.state.Peer, j.name())
+	return j.cluster.end(ctx, j.promotion(j.cluster.format))
 }
 
-func (j *job) finish(wasFinished bool) (*Result, error) {
+func (j *job) finish(ctx context.Context, wasFinished bool) (*Result, error) {
 	j.step(Cleaning)
 	if err := errors.Join(j.stopNode(), j.dir.removeNode()); err != nil {
 		return nil, fmt.Errorf("the topic is restored, but the work directory still has its records: %w", err)
@@ -223,6 +227,10 @@ func (j *job) finish(wasFinished bool) (*Result, error) {
 	result := &Result{Plan: j.dir.state.Plan, WasFinished: wasFinished}
 	if j.dir.hasReplaced() {
 		result.Replaced = j.dir.replacedFile()
+	}
+	var err error
+	if result.Continues, err = j.continuations(ctx); err != nil {
+		return nil, fmt.Errorf("the topic is restored, but its next offsets are unknown; repeat the command to see them: %w", err)
 	}
 	return result, nil
 }

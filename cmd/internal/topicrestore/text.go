@@ -74,8 +74,6 @@ func (p *Plan) warnings() (all []string) {
 		return all
 	}
 	return append(all,
-		"New records will reuse the offsets after that time. Reset any offsets that are stored outside logd.",
-		"First stop all Kafka consumers of the topic, also those without a group. One that keeps running skips new records without an error.",
 		"Consumers repeat their work since then, and its outputs stay in other topics: exactly-once does not span a restore.",
 		"A mirror to a standby stops this topic as recreated, until you delete the standby's copy.")
 }
@@ -90,6 +88,12 @@ func count(n uint64, noun string) string {
 // String returns the result for people.
 func (r *Result) String() string {
 	text := fmt.Sprintf("==> Restored topic %s as of %s\n", r.Topic, r.SourceTime.Format(offline.PointTimeLayout))
+	for _, c := range r.Continues[:min(len(r.Continues), maxNames)] {
+		text += fmt.Sprintf("    %s continues at offset %d, beyond any lost record.\n", c.Partition, c.Next)
+	}
+	if len(r.Continues) > maxNames {
+		text += fmt.Sprintf("    -format json lists %d more.\n", len(r.Continues)-maxNames)
+	}
 	if r.WasFinished {
 		text += "    An earlier run has finished this restore, and nothing was changed now. To restore again, give another -work-dir.\n"
 	}

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/logd-io/logd/internal/base/syntax"
+	"github.com/logd-io/logd/internal/wire/apiconf"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 )
@@ -40,7 +41,7 @@ func Locate(ctx context.Context, call Call, topic string, at syntax.Start) (Poin
 	if byCluster := time.Unix(0, o.GetNow()).Add(-at.Ago); at.Ago > 0 && byCluster.Sub(at.Time).Abs() > time.Minute {
 		return Locate(ctx, call, topic, syntax.Start{Time: byCluster})
 	}
-	return Point{o.GetTopicId(), o.GetLowest(), o.GetNext(), at.Resolve(o.GetLowest(), o.GetNext(), o.GetAtTime())}, nil
+	return Point{o.GetTopicId(), o.GetLowest(), o.GetNext(), apiconf.OverGaps(at, o.GetGaps(), o.GetNext()).Resolve(o.GetLowest(), o.GetNext(), o.GetAtTime())}, nil
 }
 
 // Rewind restarts a queue at an offset. If retention has passed an offset that came from a search, and so is not exact, the

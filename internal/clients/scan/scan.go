@@ -19,6 +19,7 @@ import (
 	"math"
 
 	"github.com/logd-io/logd/internal/base/syntax"
+	"github.com/logd-io/logd/internal/wire/apiconf"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 )
@@ -95,7 +96,7 @@ func Open(ctx context.Context, src Source, q Query) (*Scan, error) {
 	topic, first := locate(got, q.From)
 	id := cmp.Or(q.TopicID, topic.TopicID)
 	isOtherTopic := id != topic.TopicID
-	next := until.Resolve(topic.First, topic.Next, 0)
+	_, next := locate(got, until)
 	if !until.Time.IsZero() {
 		got, err = offsetsFor(ctx, src, until)
 		if err != nil {
@@ -148,7 +149,7 @@ func offsetsFor(ctx context.Context, src Source, at syntax.Start) (*logv1.TopicO
 func locate(got *logv1.TopicOffsetsResponse, at syntax.Start) (Span, uint64) {
 	end := ReadableEnd(got)
 	// A start by time may lie behind an open record. It stays there, or the reader would get older records than it asked for.
-	return Span{got.GetTopicId(), got.GetLowest(), end, nil}, at.Resolve(got.GetLowest(), end, got.GetAtTime())
+	return Span{got.GetTopicId(), got.GetLowest(), end, nil}, apiconf.OverGaps(at, got.GetGaps(), end).Resolve(got.GetLowest(), end, got.GetAtTime())
 }
 
 // ReadableEnd returns the offset up to which a reader gets records without waiting: the first open record of a transaction, or

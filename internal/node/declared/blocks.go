@@ -95,6 +95,9 @@ func (p *Policy) applyBlocks(ctx context.Context, declared []config.Topic) (firs
 // the topic's nor sets one for a topic that has none. Keys need a majority too, since a topic never loses them.
 // So do append_only and partitions, since no block can undo them.
 func (p *Policy) ApplyBlock(ctx context.Context, d config.Topic, agreed record.TopicConfig) error {
+	if machine.IsRestoring(p.Replica.Topics().Links(), d.Name) { // the end of the restore wakes Run
+		return nil
+	}
 	// A growth is a change of its own, so that its refusal delays no other setting. It comes first, since keys may forbid it.
 	growthErr := p.grow(ctx, d, agreed)
 	rest := d

@@ -238,8 +238,8 @@ func (s *Surveyor) count(t catalog.Topic, consumers []*surveyedConsumer) error {
 			// Pinned jobs lie below the floor and can still run. They would otherwise count as lost.
 			lowest = t.Pins.From
 		}
-		c.first, c.Records = c.Unfinished(lowest, t.Next)
-		c.skipped += gone(c.Consumer, lowest, t.Next)
+		c.first, c.Records = t.Unfinished(c.Consumer, lowest, t.Next)
+		c.skipped += gone(c.Consumer, &t, lowest)
 	}
 	slices.SortStableFunc(consumers, func(a, b *surveyedConsumer) int { return cmp.Compare(a.first, b.first) })
 	return err

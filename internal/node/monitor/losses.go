@@ -117,7 +117,7 @@ func (w *LossWatch) count(c *machine.Consumer, q *queueLoss) error {
 		}
 		q.floor = t.FloorVersion()
 	}
-	lost := c.Skipped + gone(c, q.lowest, t.Next)
+	lost := c.Skipped + gone(c, &t, q.lowest)
 	if known := max(q.lost[0], q.lost[1]); lost > known {
 		q.unreported += lost - known
 		q.lastLoss = w.Clock()
@@ -126,14 +126,14 @@ func (w *LossWatch) count(c *machine.Consumer, q *queueLoss) error {
 	return nil
 }
 
-// gone returns how many unfinished records lie below the readable offsets [lowest, next).
-func gone(c *machine.Consumer, lowest, next record.Offset) uint64 {
+// gone returns how many unfinished records lie below the lowest offset of t.
+func gone(c *machine.Consumer, t *catalog.Topic, lowest record.Offset) uint64 {
 	if c.FirstOpen() >= lowest {
 		return 0
 	}
 	c = c.Frozen() // a job that finishes between the two counts is not lost
-	_, all := c.Unfinished(0, next)
-	_, readable := c.Unfinished(lowest, next)
+	_, all := t.Unfinished(c, 0, t.Next)
+	_, readable := t.Unfinished(c, lowest, t.Next)
 	return all - readable
 }
 

@@ -12,7 +12,7 @@ import (
 )
 
 var (
-	queueTopics   = []Topic{{"a", 9, 9, record.TopicConfig{}, 2, 0, 0, 0, 0, "", 0, 0, 0, false, false, false}, {"a.dead", 1, 1, record.TopicConfig{}, 3, 0, 0, 0, 0, "", 0, 0, 0, false, false, false}}
+	queueTopics   = []Topic{{"a", 9, 9, record.TopicConfig{}, 2, 0, 0, 0, 0, "", 0, 0, 0, false, false, false, nil}, {"a.dead", 1, 1, record.TopicConfig{}, 3, 0, 0, 0, 0, "", 0, 0, 0, false, false, false, nil}}
 	someConsumers = []Consumer{
 		{Progress: entry.Progress{Consumer: record.Consumer{Topic: "a", Name: "c"}, Next: 9}},
 		{Progress: entry.Progress{

@@ -57,7 +57,7 @@ import (
 // have holes even without keys.
 // In a topic with a LargestPart, a batch of one record may exceed 1 MiB up to that size.
 //
-// Version 6 adds KeepsNulls to a topic.
+// Version 6 adds KeepsNulls and Gaps to a topic. The batches leave the gaps out.
 const (
 	magic         = "LOGDEXP1"
 	version       = 1
@@ -79,7 +79,7 @@ const (
 // From 3 on, versions have the numbers of the formats.
 const (
 	versionJobs = 3 // the first with the jobs of format 3
-	// VersionKeptNulls is the first version with Topic.KeepsNulls.
+	// VersionKeptNulls is the first version with Topic.KeepsNulls and Topic.Gaps.
 	VersionKeptNulls = 6
 	// MaxVersion is the newest version that this release reads.
 	MaxVersion = VersionKeptNulls

@@ -42,10 +42,14 @@ func (t *Topic) pinned(consumers []Consumer) []offsetRange {
 // Span returns the smallest range of offsets with all records that an export of these consumers has of t.
 func (t *Topic) Span(consumers []Consumer) (first, next record.Offset) {
 	p := newPendingTopic(*t, consumers)
-	if n := len(p.pins); n > 0 && t.Floor == t.Next {
+	next = t.Next
+	if n := len(t.Gaps); n > 0 && t.Gaps[n-1].To == next {
+		next = max(p.First, t.Gaps[n-1].From)
+	}
+	if n := len(p.pins); n > 0 && t.Floor >= next {
 		return p.First, p.pins[n-1].to
 	}
-	return p.First, t.Next
+	return p.First, next
 }
 
 // pendingTopic is what is still to come of a topic. First is the next such offset.
@@ -62,6 +66,9 @@ func newPendingTopic(t Topic, consumers []Consumer) pendingTopic {
 
 // consecutive returns how many of the next n offsets may come as one batch.
 func (p *pendingTopic) consecutive(n record.Offset) record.Offset {
+	if ahead := p.Gaps.Within(p.First, p.Next); ahead != nil {
+		n = min(n, ahead[0].From-p.First)
+	}
 	if len(p.pins) == 0 {
 		return min(n, p.Next-p.First)
 	}
@@ -76,7 +83,7 @@ func (p *pendingTopic) advance(n record.Offset) {
 	if len(p.pins) > 0 {
 		p.First = max(p.First, p.pins[0].from)
 	} else {
-		p.First = max(p.First, p.Floor)
+		p.First = p.Gaps.Pass(max(p.First, p.Floor))
 	}
 }
 

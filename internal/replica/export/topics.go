@@ -33,12 +33,14 @@ type Topic struct {
 	// KeepsNulls says that its null values stay values whatever its settings are. The import of a release without format 6
 	// would delete their keys, and so must refuse the file.
 	KeepsNulls bool
+	// Gaps lie within [First, Next). No batch covers them.
+	Gaps record.Gaps
 }
 
 // neededFormat returns the format that t needs, or 0 if format 3 will do.
 func (t *Topic) neededFormat() int {
 	switch {
-	case t.KeepsNulls, t.First < t.Floor && !t.Config.KeepUnfinished: // an older import would drop those pinned jobs
+	case t.KeepsNulls, t.Gaps != nil, t.First < t.Floor && !t.Config.KeepUnfinished: // an older import would drop those pinned jobs
 		return entry.Format6
 	case t.HasTransactions, t.EndsWithErasedKey, t.LargestPart != 0:
 		return entry.Format5
@@ -100,6 +102,7 @@ func Narrow(topics []Topic, from, to record.Offset) error {
 	t.First = first
 	t.Next = next
 	t.Floor = min(t.Floor, next)
+	t.Gaps = t.Gaps.Within(first, next)
 	if first == next {
 		t.LargestPart = 0
 	}
@@ -133,7 +136,7 @@ func (h Header) Contents(next uint64) []Topic {
 // Records returns how many records and compacted offsets the topics have together, with those that the consumers pin.
 func Records(topics []Topic, consumers ...Consumer) (n uint64) {
 	for _, t := range topics {
-		n += uint64(t.Next - max(t.First, t.Floor))
+		n += t.Gaps.Count(max(t.First, t.Floor), t.Next)
 		for _, r := range t.pinned(consumers) {
 			n += uint64(r.to - r.from)
 		}
@@ -168,6 +171,7 @@ func (t *Topic) fields(c *row.Codec) {
 	row.Int(c, 14, &t.RevivedBefore)
 	c.Bool(15, &t.HasTransactions)
 	c.Bool(16, &t.KeepsNulls)
+	row.List(c, 30, &t.Gaps, entry.MaxGaps, entry.GapFields)
 }
 
 func appendTopic(b []byte, t Topic, v uint32) []byte {
@@ -231,6 +235,8 @@ func newTally(h Header) (tally, error) {
 			return c, fmt.Errorf("topic %q follows %q", t.Name, prevName)
 		case hasBadOffsets || t.Config.Check() != nil:
 			return c, fmt.Errorf("topic %q has the offsets [%d, %d) and the %v", t.Name, t.First, t.Next, t.Config)
+		case t.Gaps.Check(min(t.Next, record.MaxGapEnd)) != nil, t.Gaps != nil && t.Gaps[0].From < t.First:
+			return c, fmt.Errorf("topic %q has the offsets [%d, %d) and the gaps %v", t.Name, t.First, t.Next, t.Gaps[:min(len(t.Gaps), 5)])
 		case t.Clean > 0 && t.Config.Keys == record.NoKeys:
 			return c, fmt.Errorf("topic %q has a clean offset, but no keys", t.Name)
 		case t.LargestPart > record.MaxLargePart:
@@ -255,7 +261,7 @@ func (c *tally) add(number uint32, e *Batch, isHole bool) error {
 	case count > t.Next-t.First:
 		return fmt.Errorf("%d records at offset %d, but topic %q ends at %d", count, t.First, t.Name, t.Next)
 	case count > t.consecutive(count):
-		return fmt.Errorf("%d records at offset %d, but the jobs of topic %q pin fewer", count, t.First, t.Name)
+		return fmt.Errorf("%d records at offset %d, but the jobs of topic %q pin fewer, or a gap follows", count, t.First, t.Name)
 	}
 	t.advance(count)
 	c.batches++

@@ -14,7 +14,7 @@ import (
 const someCluster = "00000000-0000-4000-8000-000000000000"
 
 var (
-	someTopics  = []Topic{{"a", 5, 8, record.TopicConfig{RetainAge: time.Hour}, 7, 0, 0, 0, 0, "", 0, 0, 0, false, false, false}, {"b", 3, 3, record.TopicConfig{}, 2, 0, 0, 0, 0, "", 0, 0, 0, false, false, false}, {"default", 0, 1, record.TopicConfig{}, 1, 0, 0, 0, 0, "", 0, 0, 0, false, false, false}}
+	someTopics  = []Topic{{"a", 5, 8, record.TopicConfig{RetainAge: time.Hour}, 7, 0, 0, 0, 0, "", 0, 0, 0, false, false, false, nil}, {"b", 3, 3, record.TopicConfig{}, 2, 0, 0, 0, 0, "", 0, 0, 0, false, false, false, nil}, {"default", 0, 1, record.TopicConfig{}, 1, 0, 0, 0, 0, "", 0, 0, 0, false, false, false, nil}}
 	someBatches = []Batch{{"a", 5, 2, 10, []byte{1, 'x', 0}}, {"default", 0, 1, 11, []byte{0}}, {"a", 7, 1, 12, []byte{0}}}
 )
 
@@ -46,7 +46,16 @@ func TestTopicsAreReadAsWritten(t *testing.T) {
 }
 
 func TestVersionOneIsChosenIfItLosesNothing(t *testing.T) {
-	for topic, want := range map[Topic]byte{{"default", 4, 4, record.TopicConfig{}, 1, 0, 0, 0, 0, "", 0, 0, 0, false, false, false}: 1, {"default", 4, 4, record.TopicConfig{RetainAge: time.Hour}, 1, 0, 0, 0, 0, "", 0, 0, 0, false, false, false}: 2, {"a", 4, 4, record.TopicConfig{}, 2, 0, 0, 0, 0, "", 0, 0, 0, false, false, false}: 2} {
+	for _, c := range []struct {
+		topic Topic
+		want  byte
+	}{
+		{Topic{Name: "default", First: 4, Next: 4, ID: 1}, 1},
+		{Topic{Name: "default", First: 4, Next: 4, ID: 1, Config: record.TopicConfig{RetainAge: time.Hour}}, 2},
+		{Topic{Name: "a", First: 4, Next: 4, ID: 2}, 2},
+		{Topic{Name: "default", First: 4, Next: 1 << 50, ID: 1, Gaps: record.Gaps{{From: 4, To: 1 << 50}}}, 6},
+	} {
+		topic, want := c.topic, c.want
 		var b bytes.Buffer
 		x, err := NewWriter(&b, NewHeader(someCluster, []Topic{topic}))
 		require.NoError(t, err)

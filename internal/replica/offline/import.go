@@ -41,7 +41,9 @@ type Import struct {
 	Name    string // the certificate name of the node
 	Cluster string // uuid of the new cluster; empty: a successor of the export's
 	// WithoutAges drops the topics' retention periods.
-	WithoutAges  bool
+	WithoutAges bool
+	// JumpTo is the record.JumpTarget at which the topics continue; 0: where the export ends.
+	JumpTo       record.Offset
 	Now          time.Time                  // for ImportResult.Expired
 	Progress     func(records uint64) error // receives the number of records read; an error ends the import; may be nil
 	SegmentBytes int64                      // 0: the log's default
@@ -141,7 +143,7 @@ type importer struct {
 
 	ages    map[string]time.Duration // by topic
 	expired map[string]uint64        // ImportResult.Expired
-	filled  map[string]record.Offset // the next offset of each topic with pinned records
+	filled  map[string]record.Offset // the next offset of each topic with pinned records or gaps
 	topics  map[string]export.Topic  // by name
 	newest  int64                    // the time of the last batch
 
@@ -184,7 +186,7 @@ func (i *importer) run(id string) error {
 			return err
 		}
 	}
-	for _, step := range []func() error{i.skipToFloors, i.finishEntry, i.restoreHorizons, i.createConsumers, i.endFills, i.upgrade, i.restoreDoubts, i.flush, i.checkpoint} {
+	for _, step := range []func() error{i.skipToEnds, i.finishEntry, i.restoreHorizons, i.createConsumers, i.endFills, i.upgrade, i.restoreDoubts, i.jump, i.flush, i.checkpoint} {
 		if err := step(); err != nil {
 			return err
 		}
@@ -316,8 +318,10 @@ func (i *importer) createTopics() error {
 		if err := i.append(entry.ChangeTopic(c)); err != nil {
 			return err
 		}
-		if t.First < t.Floor {
+		if t.First < t.Floor || t.Gaps != nil {
 			i.filled[t.Name] = t.First
+		}
+		if t.First < t.Floor {
 			if err := i.append(entry.ChangeKeep(entry.Keep{Op: entry.BeginFill, Topic: t.Name, To: entry.Boundary{Offset: t.Floor}})); err != nil {
 				return err
 			}
@@ -341,7 +345,7 @@ func (i *importer) add(b *export.Batch) error {
 		i.expired[b.Topic] += uint64(b.Count)
 	}
 	i.newest = b.Timestamp
-	if _, hasPins := i.filled[b.Topic]; hasPins {
+	if _, maySkip := i.filled[b.Topic]; maySkip {
 		if err := i.skipTo(b.Topic, b.FirstOffset); err != nil {
 			return err
 		}
@@ -367,26 +371,6 @@ func (i *importer) addPart(p record.Part) error {
 	i.data = entry.AppendParts(i.data, &h)
 	i.batches++
 	return nil
-}
-
-// skipTo adds holes for the finished jobs between pinned records.
-func (i *importer) skipTo(topic string, offset record.Offset) error {
-	for hole := range entry.Holes(topic, i.filled[topic], offset) {
-		if err := i.addPart(hole); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// skipToFloors completes the topics that have only pinned records.
-func (i *importer) skipToFloors() (err error) {
-	for _, t := range i.x.Header.Topics {
-		if t.First < t.Floor && err == nil {
-			err = i.skipTo(t.Name, t.Floor)
-		}
-	}
-	return err
 }
 
 // endFills leaves the pinned records to the restored queues.

@@ -10,12 +10,15 @@ import (
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
-// includeFirstHoles lowers Lowest from each topic's first record to the compacted offsets before it.
+// includeFirstHoles lowers Lowest from each topic's first record to the compacted offsets or the gap before it.
 func includeFirstHoles(topics []Topic) {
 	for i := range topics {
-		if t := &topics[i]; t.HasRecords() {
-			t.Lowest = t.Keys.LowestAt(t.Floor, t.Lowest)
+		t := &topics[i]
+		var compaction manifest.Compaction
+		if t.HasRecords() {
+			compaction = t.Keys.Compaction
 		}
+		t.Lowest = t.LowestAt(compaction, t.Lowest)
 	}
 }
 

@@ -129,10 +129,31 @@ func (s *lossSearch) observe(b *pack.Batch) error {
 	if b.Position < s.o.logStart() && len(b.Records) > 0 {
 		s.packedOnly += uint64(b.Count)
 	}
-	last, isKnown := s.last[b.Topic]
+	last := s.last[b.Topic]
 	if b.PositionAfter() <= last.PositionAfter() {
 		return nil
 	}
+	if last.Next() < b.First {
+		s.passJumps(b, &last)
+	}
+	s.follow(b)
+	return nil
+}
+
+// passJumps passes the offsets between two batches that a restore or a failover has left out. They never had records here.
+func (s *lossSearch) passJumps(b, last *pack.Batch) {
+	t, _ := s.m.TopicByID(b.Topic)
+	for i, g := range t.Gaps() {
+		if at := t.Past.Breaks[i]; last.Next() <= g.From && g.From < b.First {
+			s.follow(&pack.Batch{Topic: t.ID, Batch: record.Batch{First: g.From, Position: at.PositionAfter}})
+			s.last[t.ID] = pack.Batch{Topic: t.ID, BytesBefore: at.Bytes, Batch: record.Batch{First: g.To, Position: at.Position, Timestamp: last.Timestamp}}
+		}
+	}
+}
+
+// follow notes what is missing between b and its topic's last batch.
+func (s *lossSearch) follow(b *pack.Batch) {
+	last, isKnown := s.last[b.Topic]
 	last.Topic = b.Topic
 	if last.Next() < b.First {
 		if t, ok := s.m.TopicByID(b.Topic); ok {
@@ -151,7 +172,6 @@ func (s *lossSearch) observe(b *pack.Batch) error {
 	last.Records = nil
 	last.BytesBefore = b.BytesBefore + uint64(len(b.Records))
 	s.last[b.Topic] = last
-	return nil
 }
 
 // addGap drops the gaps of compaction at once, since there can be one for each record.

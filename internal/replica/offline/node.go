@@ -70,6 +70,8 @@ type Node struct {
 	Diverged error
 	// EvictedTo is the URL of the bucket on which the node relies for some packs, or "".
 	EvictedTo string
+	// JumpTo is for Rebuild and RebuildFrom: the record.JumpTarget at which the topics continue; 0: where this node's records end.
+	JumpTo record.Offset
 
 	fs        vfs.FS
 	home      string // the node's data directory

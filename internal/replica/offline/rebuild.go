@@ -87,6 +87,11 @@ func (o *Node) Rebuild(t *datadir.Task) error {
 	if h != nil {
 		repairs = append(repairs, entry.SetBucket(&h.state))
 	}
+	jump, err := o.jumpAfterLog()
+	if err != nil {
+		return err
+	}
+	repairs = append(repairs, jump...)
 	// The task is durable before the log changes, or a node could start with the new configuration and the old cluster's
 	// uuid.
 	if err := t.Begin(o.fs, o.dir); err != nil {

@@ -20,6 +20,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/store/datadir"
 	"github.com/logd-io/logd/internal/replica/store/pack"
 	"github.com/logd-io/logd/internal/wire/lineage"
+	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/pkg/vfs"
 	"github.com/logd-io/logd/pkg/vfs/overlay"
 )
@@ -35,6 +36,8 @@ type Restore struct {
 	// To is the new cluster's bucket. If it is From, the cluster takes that over. If it is nil, all packs go onto the disk.
 	To           bucket.Store
 	AcceptDamage bool
+	// JumpTo is the record.JumpTarget at which the topics continue; 0: where the restore point ends.
+	JumpTo record.Offset
 	// SkipIfRestored makes Run succeed without any change if a restore from the same URL has finished in Home.
 	SkipIfRestored bool
 	Progress       func(bytes, total int64) // may be nil
@@ -48,12 +51,13 @@ type RestoreResult struct {
 	Former  string    `json:"former_cluster_id"`
 	Time    time.Time `json:"restore_point,omitzero"` // it has all that was acknowledged before
 	// IsHeadless says that the head has not named the point. It may then be newer than Time.
-	IsHeadless bool     `json:"without_head,omitempty"`
-	Topics     int      `json:"topics"`
-	Consumers  int      `json:"consumers"`
-	Bytes      int64    `json:"pack_bytes"`
-	BadObjects []string `json:"bad_objects,omitempty"` // what is wrong with each
-	Lost       []Loss   `json:"lost,omitempty"`
+	IsHeadless bool          `json:"without_head,omitempty"`
+	Topics     int           `json:"topics"`
+	Consumers  int           `json:"consumers"`
+	Bytes      int64         `json:"pack_bytes"`
+	JumpTo     record.Offset `json:"next_offsets_from,omitempty"` // see Restore
+	BadObjects []string      `json:"bad_objects,omitempty"`       // what is wrong with each
+	Lost       []Loss        `json:"lost,omitempty"`
 	// IsSkipped says that an earlier run has finished. Only the uuids of the clusters are then set.
 	IsSkipped bool `json:"skipped,omitempty"`
 }
@@ -130,6 +134,7 @@ func (r *restorer) run(ctx context.Context) (err error) {
 		return err
 	}
 	r.out.Cluster = r.Cluster
+	r.out.JumpTo = r.JumpTo
 	r.out.Bytes = r.m.Manifest().Runs.Size()
 	for range r.m.Topics() {
 		r.out.Topics++
@@ -303,6 +308,7 @@ func (r *restorer) beginCluster(ctx context.Context) error {
 	if r.m.Cluster != r.Cluster {                               // otherwise an interrupted run has published this point
 		entries = append(entries, entry.ReplaceCluster(r.m.Cluster, r.Cluster))
 	}
+	entries = append(entries, jumpEntries(r.m, r.JumpTo)...)
 	state := manifest.Bucket{Term: r.term}
 	if r.To != nil { // it names no point, so the first leader makes one with a current time
 		state.Tokens = rand.Text()

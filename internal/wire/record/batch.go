@@ -13,10 +13,12 @@ type Batch struct {
 	Count     uint32
 	Records   []byte // Count times {uvarint length, record}
 	Timestamp int64  // when the leader accepted it, in unix ns; 0 if the node does not send it
+	// GapEnd is set if the batch is a Gap. It is then a hole up to that offset, without a Count and without positions.
+	GapEnd Offset
 }
 
 // Next returns the offset after the batch's last record.
-func (b Batch) Next() Offset { return b.First + Offset(b.Count) }
+func (b Batch) Next() Offset { return max(b.First+Offset(b.Count), b.GapEnd) }
 
 // PositionAfter returns the position after the batch's last record.
 func (b Batch) PositionAfter() Position { return b.Position + Position(b.Count) }
@@ -26,7 +28,7 @@ func (b Batch) IsHole() bool { return len(b.Records) == 0 }
 
 // Has reports whether the record at offset is in the batch.
 func (b Batch) Has(offset Offset) bool {
-	return offset >= b.First && offset-b.First < Offset(b.Count)
+	return offset >= b.First && (offset-b.First < Offset(b.Count) || offset < b.GapEnd)
 }
 
 // Within returns the part of a batch or a hole that has the offsets [from, to), which must overlap it. The result shares
@@ -34,6 +36,9 @@ func (b Batch) Has(offset Offset) bool {
 func (b Batch) Within(from, to Offset) Batch {
 	from = max(from, b.First)
 	to = min(to, b.Next())
+	if b.GapEnd != 0 {
+		return Batch{First: from, Position: b.Position, GapEnd: to}
+	}
 	part := Batch{First: from, Position: b.PositionOf(from), Count: uint32(to - from), Records: b.Records, Timestamp: b.Timestamp}
 	if b.IsHole() {
 		return part

@@ -21,6 +21,7 @@ const (
 	batchRecords   = 3
 	batchTimestamp = 4
 	batchPosition  = 5
+	batchGapEnd    = 8
 )
 
 // ErrMalformedFetch is the error for a node.v1.FetchResponse that does not parse.
@@ -41,6 +42,10 @@ func AppendFetched(out [][]byte, batches []Batch) [][]byte {
 		if uint64(b.Position) != uint64(b.First) {
 			inner = protowire.AppendTag(inner, batchPosition, protowire.VarintType)
 			inner = protowire.AppendVarint(inner, uint64(b.Position))
+		}
+		if b.GapEnd != 0 {
+			inner = protowire.AppendTag(inner, batchGapEnd, protowire.VarintType)
+			inner = protowire.AppendVarint(inner, uint64(b.GapEnd))
 		}
 		inner = protowire.AppendTag(inner, batchRecords, protowire.BytesType)
 		inner = protowire.AppendVarint(inner, uint64(len(b.Records)))
@@ -137,6 +142,9 @@ func parseBatch(v []byte) (b Batch, err error) {
 			number, n = protowire.ConsumeVarint(v)
 			b.Position = Position(number)
 			hasPosition = true
+		case num == batchGapEnd && typ == protowire.VarintType:
+			number, n = protowire.ConsumeVarint(v)
+			b.GapEnd = Offset(number)
 		case num == batchRecords && typ == protowire.BytesType:
 			b.Records, n = protowire.ConsumeBytes(v)
 		default:
@@ -149,6 +157,9 @@ func parseBatch(v []byte) (b Batch, err error) {
 	}
 	if !hasPosition {
 		b.Position = Position(b.First) // a node leaves it out if both are the same number
+	}
+	if b.GapEnd != 0 && (b.GapEnd <= b.First || b.Count > 0 || len(b.Records) > 0) {
+		return b, ErrMalformedFetch
 	}
 	if b.Next() < b.First || b.PositionAfter() < b.Position {
 		// An offset that wraps around would send a reader back to the beginning.

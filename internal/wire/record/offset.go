@@ -9,4 +9,9 @@ type Offset uint64
 type Position uint64
 
 // PositionOf returns the position of the record at offset, which is in the batch or directly after it.
-func (b Batch) PositionOf(offset Offset) Position { return b.Position + Position(offset-b.First) }
+func (b Batch) PositionOf(offset Offset) Position {
+	if b.GapEnd != 0 {
+		return b.Position
+	}
+	return b.Position + Position(offset-b.First)
+}

@@ -143,7 +143,7 @@ func (s *Service) snapshot(ctx context.Context, req *nodev1.PlanBackupRequest, c
 			return snap, err
 		}
 		lowest, err := s.Catalog.Records.Lowest(t)
-		if err := cmp.Or(err, checkKeptNulls(&t, req), ctx.Err()); err != nil {
+		if err := cmp.Or(err, checkKeptNulls(&t, req), checkGaps(&t, req), ctx.Err()); err != nil {
 			return snap, err
 		}
 		row := backupTopic(&t, lowest)
@@ -198,7 +198,7 @@ func findTopic(sorted []catalog.Topic, name string) (int, bool) {
 func backupTopic(t *catalog.Topic, first record.Offset) *nodev1.BackupTopic {
 	return apiconf.ToNode(t.Config, &nodev1.BackupTopic{
 		Name: t.Name, Id: t.ID, First: uint64(first), Next: uint64(t.Next), AppendOnlyFrom: uint64(t.AppendOnlyFrom),
-		KafkaSettings: string(t.KafkaSettings), HasTransactions: t.Transactions.IsUsed,
+		KafkaSettings: string(t.KafkaSettings), HasTransactions: t.Transactions.IsUsed, Gaps: t.Gaps().Bounds(),
 	})
 }
 

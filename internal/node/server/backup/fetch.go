@@ -16,6 +16,8 @@ import (
 	"github.com/logd-io/logd/internal/node/server/call"
 	"github.com/logd-io/logd/internal/node/server/progress"
 	"github.com/logd-io/logd/internal/node/server/read"
+	"github.com/logd-io/logd/internal/replica/export"
+	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/replica/store/pack"
@@ -151,6 +153,11 @@ func (b *backupStream) add(page *nodev1.FetchBackupRequest) error {
 		b.missing[want.GetId()] = &nodev1.BackupTopic{
 			Name: want.GetName(), First: want.GetFirst(), Next: want.GetNext(), Floor: want.GetFloor(),
 			Settings: &nodev1.TopicSettings{Keys: uint32(apiconf.FromNode(want).Keys)}, Horizon: want.GetHorizon(), Through: want.GetThrough(),
+		}
+		if t.ID != 0 {
+			b.missing[t.ID].Gaps = t.Gaps().Bounds()
+		} else { // the catalog has forgotten them
+			b.missing[want.GetId()].Gaps = want.GetGaps()[:min(len(want.GetGaps()), 2*entry.MaxGaps)]
 		}
 		b.largestPlanned = max(b.largestPlanned, int(min(want.GetLargestPart(), record.MaxLargePart)))
 		b.largestStored = max(b.largestStored, b.largestPlanned, int(t.LargestPart))
@@ -333,12 +340,19 @@ func (b *backupStream) addLastHoles(resp *nodev1.FetchBackupResponse) error {
 // passGap moves a topic towards an offset below which the files lack its records, unless the backup would be wrong without them.
 func (b *backupStream) passGap(resp *nodev1.FetchBackupResponse, id, to uint64, timestamp int64) error {
 	t := b.missing[id]
+	gaps := record.GapsOf(t.GetGaps())
 	switch floor := min(to, t.GetFloor()); {
+	case gaps.Has(record.Offset(t.GetFirst())): // the file has no batch for it
+		b.advance(id, t.GetFirst())
 	case t.GetSettings().GetKeys() != 0 && (!b.lacksHold() || b.isCompactedWithinPlan(id)):
 		// A hole is safe only if the backup has the record that replaced it. Otherwise a restore would lose the key.
-		b.addRange(resp, id, pack.Hole(record.Offset(t.GetFirst()), record.Offset(to), 0, timestamp))
+		from, end := record.Offset(t.GetFirst()), record.Offset(to)
+		if ahead := gaps.Within(from, end); ahead != nil {
+			end = ahead[0].From
+		}
+		b.addRange(resp, id, pack.Hole(from, end, 0, timestamp))
 	case t.GetFirst() < floor && floor < t.GetNext():
-		t.First = floor // the receiver checks that no job needs the records between
+		b.advance(id, floor) // the receiver checks that no job needs the records between
 	default:
 		// Skipping these offsets would give a backup that lacks records and looks complete.
 		return b.explainGap(id)
@@ -396,8 +410,23 @@ func (b *backupStream) addRange(resp *nodev1.FetchBackupResponse, id uint64, bat
 		Topic: t.GetName(), FirstOffset: t.GetFirst(), Count: uint32(next - t.GetFirst()), Timestamp: batch.Timestamp,
 		Records: batch.Records,
 	})
-	t.First = next
-	if next == t.GetNext() {
+	b.advance(id, next)
+}
+
+// advance notes that a topic is sent up to an offset, and so up to the end of a gap there.
+func (b *backupStream) advance(id, next uint64) {
+	t := b.missing[id]
+	t.First = uint64(record.GapsOf(t.GetGaps()).Pass(record.Offset(next)))
+	if t.GetFirst() >= t.GetNext() {
 		delete(b.missing, id)
 	}
+}
+
+// checkGaps refuses a program of protocol 5, which would take a gap for missing records.
+func checkGaps(t *catalog.Topic, req *nodev1.PlanBackupRequest) error {
+	if t.Gaps() == nil || req.GetExportVersion() >= export.VersionKeptNulls {
+		return nil
+	}
+	return apierr.Failed{Why: fmt.Sprintf("topic %q has a gap from a restore or a failover, which this version of logd backup cannot store: "+
+		"use a logd of the nodes' version", t.Name)}
 }

@@ -116,7 +116,7 @@ func (e Errors) toAPIError(err error) error {
 	case errors.As(err, &topic):
 		return cmp.Or(e.topicLimitRefusal(topic), topicRefusal(topic))
 	case errors.As(err, &consumer):
-		return cmp.Or(e.consumerLimitRefusal(consumer), consumerRefusal(consumer))
+		return cmp.Or(e.consumerLimitRefusal(consumer), e.replacedQueueRefusal(consumer), consumerRefusal(consumer))
 	case errors.As(err, &format):
 		return apierr.Failed{Why: format.Error()}
 	case errors.As(err, &evicted): // proxies of all versions retry OVERLOADED, keep its text, and do not blame the node
@@ -225,6 +225,17 @@ func topicRefusal(e *replica.TopicError) error {
 		return apierr.RequestIDReused{Offset: uint64(e.Next)}
 	}
 	return apierr.NotSent{} // an earlier attempt was refused for a reason that no longer applies
+}
+
+// replacedQueueRefusal returns the error for a receipt whose queue has a successor, or nil. The advice to create it would be wrong.
+func (e Errors) replacedQueueRefusal(refused *dispatch.RefusedError) error {
+	if !refused.Queue || refused.Verdict != machine.Moved {
+		return nil
+	}
+	if view, _ := e.Catalog.Consumers.Find(refused.Consumer); view.Consumer == nil {
+		return nil
+	}
+	return apierr.QueueNotFound{Topic: refused.Topic, Queue: refused.Name}
 }
 
 // consumerRefusal translates a verdict about a cursor or a queue.

@@ -41,7 +41,11 @@ type reading struct {
 type readings map[partition]reading
 
 // span is the offsets of a partition's records.
-type span struct{ lowest, next record.Offset }
+type span struct {
+	lowest record.Offset
+	next   record.Offset
+	past   *machine.Past
+}
 
 // scope is the partitions that one call covers. It looks each up once, however many groups read it.
 type scope struct {
@@ -72,7 +76,7 @@ func (s *scope) find(p partition) *span {
 	}
 	if s.covers(p) {
 		lowest, _ := s.catalog.Records.EstimateLowest(t) // zero if the index is corrupt, which has an alarm of its own
-		found = &span{lowest, t.Next}
+		found = &span{lowest, t.Next, t.Past}
 	}
 	s.spans[p] = found
 	return found
@@ -85,7 +89,7 @@ func (s *scope) committed(cursors []*machine.Consumer) readings {
 		p := partitionOf(c.Topic)
 		if found := s.find(p); found != nil {
 			next := max(found.next, c.Next) // the span may be older than the cursor
-			_, lag := c.Unfinished(found.lowest, next)
+			_, lag := (&machine.Topic{Past: found.past}).Unfinished(c, found.lowest, next)
 			read[p] = reading{cursor: c, next: next, lag: lag}
 		}
 	}

@@ -189,7 +189,9 @@ func (f *fetch) lookUpPartition(p *partition) (err error) {
 
 // checkOffset refuses an offset outside the partition, so that a high watermark covers the requested offset (KF5).
 func (p *partition) checkOffset() error {
-	if offset := p.req.GetOffset(); offset < int64(p.lowest) || offset > int64(p.topic.Next) {
+	offset := p.req.GetOffset()
+	// A client in a gap has missed nothing, and its reset could skip the records that follow.
+	if offset < int64(p.lowest) && !p.topic.Gaps().Has(record.Offset(offset)) || offset > int64(p.topic.Next) {
 		return kafkaerr.New(kerr.OffsetOutOfRange, "offset %d is out of range: partition %d of topic %q begins at %d, and its next offset is %d",
 			offset, p.req.GetPartition(), p.named.name, p.lowest, p.topic.Next)
 	}

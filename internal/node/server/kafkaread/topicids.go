@@ -33,13 +33,13 @@ func (f *fetch) selectTopics() ([]namedTopic, error) {
 // name, and checks the permission.
 func (f *fetch) lookUpIDs() error {
 	for i, id := range f.req.GetTopicIds() {
-		found, err := f.Catalog.FindID(id)
+		found, err := f.Catalog.FindSuccessor(id) // franz-go keeps the id from before a restore
 		if err != nil && !errors.Is(err, catalog.ErrNotFound) {
 			return err
 		}
 		t := &f.topics[i]
 		// The other partitions have ids too, but Kafka's clients know only that of partition 0.
-		t.lacksID = err != nil || found.ID != id || record.CheckBareTopic(found.Name) != nil
+		t.lacksID = err != nil || !found.AnswersTo(id, 0) || record.CheckBareTopic(found.Name) != nil
 		if !t.lacksID && t.name == "" {
 			t.name = found.Name
 			t.permit(f.by, true)

@@ -47,10 +47,11 @@ func (r *mirrorStream) checkGaps(resp *nodev1.ReadResponse, since record.Positio
 		if err != nil {
 			return err
 		}
-		if w.gaps != nodev1.GapRule_GAP_RULE_UNSPECIFIED || w.next >= t.Next || max(t.Floor, v.Lowest) <= since {
+		next := t.Gaps().Pass(w.next)
+		if w.gaps != nodev1.GapRule_GAP_RULE_UNSPECIFIED || next >= t.Next || max(t.Floor, v.Lowest) <= since {
 			continue
 		}
-		if lowest, err := r.s.Catalog.Records.ReadableFrom(t, w.next); err != nil || w.next < lowest {
+		if lowest, err := r.s.Catalog.Records.ReadableFrom(t, next); err != nil || next < lowest {
 			// If the stream continued, the target would no longer have a prefix of the source's log (R5).
 			return r.s.Catalog.Records.OutOfRange(t, w.next)
 		}
@@ -131,7 +132,7 @@ func (r *mirrorStream) addLastHoles(resp *nodev1.ReadResponse, since record.Posi
 		if err != nil {
 			return err
 		}
-		takesHoles := r.fills[id] != nil || r.wanted[id] != nil && t.AllowsHoles()
+		takesHoles := r.fills[id] != nil || r.wanted[id] != nil && (t.HasKeys() || t.Transactions.IsUsed)
 		// While records of the topic lie ahead of the scanner, a hole up to its end would replace them.
 		if !takesHoles || t.PositionAfter > at {
 			continue
@@ -156,11 +157,33 @@ func (r *mirrorStream) addHole(resp *nodev1.ReadResponse, to record.Offset, next
 	if err != nil {
 		return err
 	}
+	for from, end := range t.Gaps().Outside(w.next, to) {
+		r.passGap(resp, &t, from)
+		if err := r.addHoleBetweenGaps(resp, t, end, next); err != nil {
+			return err
+		}
+	}
+	r.passGap(resp, &t, to)
+	return nil
+}
+
+// passGap moves a topic over a gap that ends at an offset, if any. No batch stands for it: the target has it from a binding. The
+// announcement lets the mirror check that it has bound this gap.
+func (r *mirrorStream) passGap(resp *nodev1.ReadResponse, t *catalog.Topic, end record.Offset) {
+	if w := r.wanted[t.ID]; w.next < end {
+		w.next = end
+		resp.Topics = append(resp.Topics, settingsOf(t))
+	}
+}
+
+// addHoleBetweenGaps is addHole for offsets that have had records.
+func (r *mirrorStream) addHoleBetweenGaps(resp *nodev1.ReadResponse, t catalog.Topic, to record.Offset, next *pack.Batch) error {
+	w := r.wanted[t.ID]
 	lowest, err := r.s.Catalog.Records.Lowest(t)
 	switch isFill := w.gaps == nodev1.GapRule_GAP_RULE_HOLES; {
 	case err != nil:
 		return err
-	case isFill && to > lowest && !t.AllowsHoles():
+	case isFill && to > lowest && !t.HasKeys() && !t.Transactions.IsUsed:
 		// In this topic, every record above the floor exists. A hole would drop it from the copy permanently.
 		return catalog.ErrRestoring
 	case w.next < lowest && !isFill, to > lowest && !w.hasKeys && (t.HasKeys() || !t.Transactions.IsUsed):

@@ -7,6 +7,7 @@ import (
 	"github.com/logd-io/logd/internal/node/server/call"
 	"github.com/logd-io/logd/internal/node/server/progress"
 	"github.com/logd-io/logd/internal/replica/store/pack"
+	"github.com/logd-io/logd/internal/wire/apiconf"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -52,6 +53,7 @@ func (s *Service) TopicOffsets(ctx context.Context, req *nodev1.OffsetsRequest) 
 	}
 	return &nodev1.OffsetsResponse{
 		Lowest: o.Lowest, Next: &o.Next, AtTime: o.AtTime, Stable: o.Stable, TopicId: o.TopicId, Visible: uint64(q.topic.Position),
+		Gaps: apiconf.GapsOf(o.GetGaps()).Bounds(),
 	}, nil
 }
 
@@ -78,6 +80,7 @@ func (s *Service) offsets(ctx context.Context, q *readCall, unixNano *int64) (*l
 		return nil, err
 	}
 	resp := &logv1.TopicOffsetsResponse{Lowest: uint64(lowest), Next: uint64(q.topic.Next), TopicId: q.topic.ID}
+	resp.Gaps = apiconf.GapRanges(q.topic.Gaps().Within(lowest, q.topic.Next))
 	if q.topic.HasOpenRecords() {
 		resp.Stable = new(uint64(q.topic.ReadEnd()))
 	}

@@ -122,8 +122,8 @@ func (q *readCall) lookupLocal() error {
 	switch {
 	case err != nil:
 		return err
-	case q.id != 0 && t.ID != q.id:
-		// The name belongs to another topic, whose offsets mean other records.
+	case q.id != 0 && !t.AnswersTo(q.id, q.offset):
+		// The name belongs to another topic, whose offsets mean other records. Or a restore has undone what the reader has got.
 		return catalog.ErrNotFound
 	}
 	q.topic = t
@@ -168,9 +168,17 @@ func (q *readCall) lookup(ctx context.Context) error {
 	case !errors.Is(err, catalog.ErrNotFound):
 		return err
 	case q.id != 0:
-		return apierr.TopicNotFound{Topic: q.name, Why: fmt.Sprintf("the topic with id %d was deleted, or never existed", q.id)}
+		return q.refuseID(q.id, fmt.Sprintf("the topic with id %d was deleted, or never existed", q.id))
 	}
 	return apierr.TopicNotFound{Topic: q.name}
+}
+
+// refuseID returns the error for a reader that cannot go on in the topic with that id. why applies unless a restore is the cause.
+func (q *readCall) refuseID(id uint64, why string) error {
+	if t, err := q.s.Catalog.FindSuccessor(id); err == nil && t.ID != id && record.BaseTopic(t.Name) == record.BaseTopic(q.name) {
+		why = "it was restored from a backup, which may lack records that this reader has got; begin again without the topic's id or a bookmark"
+	}
+	return apierr.TopicNotFound{Topic: q.name, Why: why}
 }
 
 // wait blocks until the record at the given offset is readable, and updates q.topic.

@@ -219,13 +219,28 @@ func (w *wholeStream) awaitRemedy(ctx context.Context, err error) error {
 		return err
 	case errors.Is(err, catalog.ErrRestoring), errors.Is(err, catalog.ErrNotIndexed):
 		return w.awaitNode(ctx, err)
-	case errors.Is(err, catalog.ErrNotFound), isOutside && outside.Offset > outside.Next:
+	case errors.Is(err, catalog.ErrNotFound):
+		return w.followRestore(ctx, err)
+	case isOutside && outside.Offset > outside.Next:
 		return w.catchUp(ctx, err)
 	case isOutside && isUnanchored && w.restarts < maxRestarts: // the caller has named no record, and has got none
 		w.restarts++
 		return w.newReader()
 	}
 	return err
+}
+
+// followRestore is catchUp for a missing topic. A restore may be replacing it, or may have done so. Only a new reader goes on then.
+func (w *wholeStream) followRestore(ctx context.Context, err error) error {
+	if refusal := w.s.Catalog.CheckRestore(w.name); refusal != nil {
+		return refusal // the caller retries
+	}
+	if t, findErr := w.s.Catalog.FindSuccessor(w.reader.TopicID()); findErr == nil && t.ID != w.reader.TopicID() && w.partitions > 0 {
+		w.query.Bookmark = w.reader.Bookmark()
+		w.partitions = 0 // so the caller learns the new id
+		return w.newReader()
+	}
+	return w.catchUp(ctx, err)
 }
 
 // awaitNode waits a moment for this node to apply an entry, to fetch a pack or to index keys.
@@ -279,7 +294,7 @@ func (w *wholeStream) refusal(err error) error {
 	case !errors.Is(err, catalog.ErrNotFound):
 		return err
 	case w.id != 0 || w.partitions > 0 || w.query.Bookmark != "":
-		return apierr.TopicNotFound{Topic: w.name, Why: "the topic that this stream continues was deleted, or never existed"}
+		return w.refuseID(cmp.Or(w.reader.TopicID(), w.id), "the topic that this stream continues was deleted, or never existed")
 	}
 	return apierr.TopicNotFound{Topic: w.name}
 }

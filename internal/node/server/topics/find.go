@@ -8,6 +8,7 @@ import (
 	"github.com/logd-io/logd/internal/node/server/call"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/replica/store/pack"
+	"github.com/logd-io/logd/internal/wire/apiconf"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -31,6 +32,7 @@ func (s *Service) GetJobOffsets(ctx context.Context, req *logv1.TopicOffsetsRequ
 	if t.HasPins() {
 		resp.Lowest = uint64(t.Pins.From)
 	}
+	resp.Gaps = apiconf.GapRanges(t.Gaps().Within(record.Offset(resp.GetLowest()), t.Next))
 	if req.Time == nil {
 		return resp, nil
 	}

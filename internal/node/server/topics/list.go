@@ -123,6 +123,7 @@ func (s *Service) sumRows(ctx context.Context, rows []catalog.Topic) (*logv1.Top
 			return nil, err
 		}
 		sum.Lowest += t.Lowest
+		sum.GapOffsets += t.GapOffsets
 		sum.Next += t.Next
 		sum.Undecided += t.Undecided
 		sum.Bytes += t.Bytes

@@ -7,6 +7,7 @@ import (
 
 	"github.com/logd-io/logd/internal/proxy/calls/relay"
 	"github.com/logd-io/logd/internal/proxy/routing/route"
+	"github.com/logd-io/logd/internal/wire/apiconf"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -103,5 +104,6 @@ func (r *reader) offsets(ctx context.Context, position record.Position, unixNano
 		return nil, 0, err
 	}
 	resp := &logv1.TopicOffsetsResponse{Lowest: got.GetLowest(), Next: got.GetNext(), AtTime: got.AtTime, TopicId: got.GetTopicId(), Stable: got.Stable}
+	resp.Gaps = apiconf.GapRanges(record.GapsOf(got.GetGaps()))
 	return resp, record.Position(got.GetVisible()), nil
 }

@@ -43,6 +43,7 @@ type topicJSON struct {
 	CompactionLag  uint64    `json:"compaction_lag_seconds,omitempty"`
 	Compression    string    `json:"compression,omitempty"`
 	Undecided      uint64    `json:"undecided,omitempty"`
+	InGaps         uint64    `json:"gap_offsets,omitempty"`
 	Protected      bool      `json:"protected,omitempty"`
 	Restoring      bool      `json:"restoring,omitempty"`
 }
@@ -65,7 +66,7 @@ func topicToJSON(t *logv1.Topic) topicJSON {
 		offsets, t.GetBytes(), t.GetStoredBytes(), t.GetHeldBytes(), timeOf(t.GetLastWrite()),
 		t.GetRetainSeconds(), t.GetRetainBytes(), t.GetKeepUnfinished(), t.GetPinnedJobs(), keys, t.GetTombstoneSeconds(), t.GetIndexing(),
 		t.GetCursors(), t.GetQueues(), t.GetAppendOnly(), appendOnlyFrom, t.GetPartitions(), t.GetCompactionLagSeconds(), compression,
-		t.GetUndecided(), t.GetProtected(), t.GetRestoring(),
+		t.GetUndecided(), t.GetGapOffsets(), t.GetProtected(), t.GetRestoring(),
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/logd-io/logd/internal/replica/consensus/raftstore"
+	"github.com/logd-io/logd/internal/replica/state/machine"
 )
 
 // Withheld returns why this node, which has no leader, withholds its vote. It returns "" unless the node knows that it
@@ -30,7 +31,8 @@ func withheldReason(silent []string) string {
 
 // termMargin is how many terms Force skips. This node may have elected a leader in a term that only the silent voters
 // know, and that term must not get a second leader. Terms would take days of constant elections to rise this far.
-const termMargin = 1 << 20
+// The state machine knows a forced vote by this leap, and makes the topics jump.
+const termMargin = machine.ForcedTerms
 
 // Forced is the result of Force.
 type Forced struct {

@@ -111,7 +111,7 @@ func (b *Binding) fields(c *row.Codec) {
 	row.Int(c, 19, &b.Keys.RevivedBefore)
 	row.Int(c, 20, &b.Tombstones.KeptNullsEnd)
 	c.Bool(30, &b.AwaitsQueues)
-	row.List(c, 30, &b.Gaps, MaxGaps, GapFields)
+	row.List(c, 40, &b.Gaps, MaxGaps, GapFields)
 }
 
 func (c *MirrorChange) fields(codec *row.Codec) {

@@ -196,7 +196,8 @@ func (m *Machine) setOffset(t *Topic, group string, creator uint64, o *entry.Gro
 func (m *Machine) moveCommitted(to *entry.Progress, result *Result) {
 	s := m.topics
 	c := s.consumers.Edit(to.Consumer)
-	isRewind := to.Next < c.Next
+	next := s.byName(c.Topic).Gaps().Pass(to.Next) // Kafka's tools would show the gap as lag
+	isRewind := next < c.Next
 	if isRewind {
 		c.Clean = to.Clean
 		s.Changes++
@@ -206,7 +207,7 @@ func (m *Machine) moveCommitted(to *entry.Progress, result *Result) {
 		c.Epoch = m.Hash
 		c.Term = 0
 	}
-	c.Next = to.Next
+	c.Next = next
 	s.setCommitted(c, to.Committed)
 	result.touch(c)
 }

@@ -99,8 +99,15 @@ func (e Editor) ForgetCutChecks(id uint64) {
 	p.cutEnd = max(p.cutEnd, p.checkedEnd)
 }
 
-// StartAt makes a topic drop its records and continue at an offset, unless it has reached that.
-func (e Editor) StartAt(id uint64, offset record.Offset) { e.m.startAt(e.Topic(id), offset) }
+// StartAt makes a topic continue at an offset, unless it has reached that. The lost entry was a start, which drops the topic's
+// records, or from format 6 on a jump, which keeps them. In doubt, they stay.
+func (e Editor) StartAt(id uint64, offset record.Offset) {
+	if t := e.Topic(id); e.m.Format() >= entry.Format6 && (t.HasRecords() || t.HasPins()) {
+		e.m.skipTo(t, offset, new(Result))
+	} else {
+		e.m.startAt(t, offset)
+	}
+}
 
 // Append appends p to the topic that the offset index names for it. p may lack its records. name is its transaction, or zero.
 func (e Editor) Append(a commitlog.Applied, p *record.Part, name record.Transaction) {

@@ -49,6 +49,7 @@ func (t *Topic) HasKeys() bool { return t != nil && t.Config.Keys != record.NoKe
 
 // noteFloor precedes a rise of the floor to a known offset. That may lie in a hole, where no pack tells it.
 func (t *Topic) noteFloor(to entry.Boundary) {
+	t.noteTrim(to.Offset)
 	if floor := min(to.Position, t.PositionAfter); t.HasKeys() && floor > t.Floor {
 		t.Keys.Floor = floor
 		t.Keys.Lowest = max(t.Keys.Lowest, to.Offset)

@@ -13,6 +13,7 @@ import (
 //     makes the batch a Duplicate, so that proxies see the same sequences as when only the leader compared records.
 //   - The producer table stores the batch's offset instead of its position, and no parts.
 func (m *Machine) decideLegacy(b *entry.Batch, index uint64, result *Result) Outcome {
+	m.jumpIfOwed(b, result)
 	o, first := m.producers.check(b, 0)
 	id := b.Parts[0].Key
 	part, known := m.FindKey(id, b.Digest(0))

@@ -128,6 +128,7 @@ func (m *Machine) decideCopy(b *entry.Batch, index uint64, result *Result) Outco
 		s.noteCopyOrder(b)
 		m.copyDone(link, b, result)
 		s.copyTick(b, result)
+		m.copyGap(s.byID.Get(t.ID))
 	}
 	return result.wholeOutcome(b, o.Verdict, o)
 }
@@ -209,7 +210,11 @@ func (m *Machine) changeLink(old Link, link int, c *entry.MirrorChange, result *
 				m.endFill(t)
 				s.promoteKeys(t, result)
 				m.promoteNulls(t)
+				m.succeed(t, c, result)
 			}
+		}
+		if l.IsRestore && s.Format >= entry.Format6 {
+			m.renewRestoredGroups(l.Patterns[0], result)
 		}
 	}
 	s.charge(0, usage{bytes: addedBytes})
@@ -264,6 +269,7 @@ func (m *Machine) bind(link int, b *entry.Binding, skip bool) Verdict {
 			return v
 		}
 	}
+	m.awaitGaps(t, b)
 	t.Origin.Seen = max(t.Origin.Seen, b.Seen)
 	if s.Format >= entry.FormatTables && (t.PositionAfter == 0 || t.Pins.IsFilling) {
 		t.Origin.FirstEnd = t.Origin.Seen
@@ -418,6 +424,9 @@ func (m *Machine) startAt(t *Topic, first record.Offset) {
 	t.PositionAfter = 0
 	t.Floor = m.Next
 	t.Pins = Pins{}
+	if t.Past != nil { // its gaps lie below the new start
+		t.Past = &Past{Coming: t.Past.Coming.Within(first, record.MaxGapEnd), FormerIDs: t.Past.FormerIDs}
+	}
 	if t.HasKeys() {
 		t.Keys.Floor = t.Floor
 		t.Keys.Lowest = first

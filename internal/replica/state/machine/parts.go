@@ -24,6 +24,7 @@ type PartOutcome struct {
 
 // decideParts returns the verdict on a batch in the entry at index, and carries it out.
 func (m *Machine) decideParts(b *entry.Batch, index uint64, result *Result) Outcome {
+	m.jumpIfOwed(b, result)
 	o, first := m.producers.check(b, len(b.Parts))
 	if o.Verdict != Accepted && o.Verdict != Duplicate {
 		return o
@@ -239,7 +240,7 @@ func (m *Machine) judgeRows(b *entry.Batch, group []record.Part, out []PartOutco
 			created = created.plus(topicUsage(p.Topic))
 			v = m.admit(created, b.Creator, b.Timestamp)
 		}
-		if v == Accepted && p.Conditional && p.Expected != next {
+		if v == Accepted && p.Conditional && !t.meets(p.Expected, next) {
 			v = Conflict
 		}
 		if v == Accepted && p.NeedsKeys() {
@@ -263,6 +264,12 @@ func (m *Machine) judgeRows(b *entry.Batch, group []record.Part, out []PartOutco
 		}
 	}
 	return PartOutcome{}
+}
+
+// meets reports whether a part that would get the offset next in t, which may be nil, has the expected one. The start of a final
+// gap will do, since no record follows what its producer has seen. An offset inside the gap rests on a lost record.
+func (t *Topic) meets(expected, next record.Offset) bool {
+	return expected == next || t != nil && expected == next-(t.Next-t.finalGapStart())
 }
 
 // FindDuplicates returns an outcome for each part of the group b.Parts[from:to]: that of FindKey, if the machine knows the
@@ -317,7 +324,7 @@ func requestIDIn(t *Topic, group []record.Part, i int) record.Key {
 func (s *topics) link(t *Topic, a *commitlog.Applied, records []byte) {
 	defer s.reindex(t, t.FloorKey())
 	a.Link = commitlog.Link{Topic: t.ID, Offset: uint64(t.Next), Bytes: t.Bytes}
-	if t.PositionAfter > s.Split {
+	if t.PositionAfter > s.Split && t.finalGapStart() == t.Next {
 		a.Link.Previous = uint64(t.PositionAfter)
 	}
 	at := record.Position(a.FirstOffset)

@@ -136,7 +136,15 @@ func (m *Machine) rememberSpread(b *entry.Batch, from, i int, at record.Position
 
 // findPart is FindKey for group[i], a part for t, however many partitions t had at the first attempt.
 func (m *Machine) findPart(t *Topic, group []record.Part, i int, digest uint32) (_ PartOutcome, known bool) {
-	id := requestIDIn(t, group, i)
+	o, known := m.findID(t, requestIDIn(t, group, i), group, i, digest)
+	if !known && t.Past != nil {
+		return m.findInFormer(t, group, i, digest)
+	}
+	return o, known
+}
+
+// findID is findPart for one result of requestIDIn.
+func (m *Machine) findID(t *Topic, id record.Key, group []record.Part, i int, digest uint32) (_ PartOutcome, known bool) {
 	o, known := m.FindKey(id, digest)
 	if !t.hasSeveralPartitionsFor(&group[i], group[0].Done) {
 		return o, known

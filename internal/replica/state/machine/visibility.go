@@ -10,7 +10,7 @@ func (t *Topic) Visibility(m *manifest.Manifest) manifest.Visibility {
 	return m.Visibility(manifest.Partition{
 		ID: t.ID, Next: t.Next, Floor: t.Floor, FirstPin: t.Pins.From,
 		HasKeys: t.HasKeys() || t.Keys.Since > 0, Through: t.Keys.Through, Clean: t.Keys.Clean, Nulls: t.Keys.Nulls,
-		HasTransactions: t.Transactions.IsUsed, Open: t.Transactions.Open,
+		HasGaps: t.Gaps() != nil, HasTransactions: t.Transactions.IsUsed, Open: t.Transactions.Open,
 	})
 }
 

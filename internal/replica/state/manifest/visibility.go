@@ -45,6 +45,7 @@ type Partition struct {
 	Through, Clean record.Offset
 	Nulls          Nulls
 
+	HasGaps         bool // a restore or a failover has made it leave offsets out
 	HasTransactions bool // a transaction has ever enrolled it
 	Open            OpenRanges
 }
@@ -193,7 +194,9 @@ func (v Visibility) End() record.Offset {
 
 // AllowsHoles reports whether offsets above the floor may lack a record. If not, a missing record there is a fault, and a
 // reader must fail instead of skipping it.
-func (v Visibility) AllowsHoles() bool { return v.partition.HasKeys || v.partition.HasTransactions }
+func (v Visibility) AllowsHoles() bool {
+	return v.partition.HasKeys || v.partition.HasTransactions || v.partition.HasGaps
+}
 
 // IsSparse reports whether the packs may simply leave out offsets, as they do once compaction has removed records. A read
 // must then make up the holes.

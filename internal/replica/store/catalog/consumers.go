@@ -219,15 +219,15 @@ func (cs *Consumers) Lag(consumer *machine.Consumer, now time.Time) (Lag, error)
 	}
 	t = t.SeenBy(consumer.Consumer).with(pack.NoRequest)
 	lowest, err := cs.c.Records.EstimateLowest(t)
-	first, count := consumer.Unfinished(lowest, t.Next)
-	_, all := consumer.Unfinished(0, t.Next)
+	first, count := t.Unfinished(consumer, lowest, t.Next)
+	_, all := t.Unfinished(consumer, 0, t.Next)
 	gone := all - count
 	for passed := 0; err == nil && count > 0 && t.AllowsHoles() && passed < maxLagHoles; passed++ {
 		_, holeEnd, _ := cs.c.Records.Probe(t, first) // an error recurs below
 		if holeEnd == 0 {
 			break
 		}
-		first, count = consumer.Unfinished(min(holeEnd, t.Next), t.Next)
+		first, count = t.Unfinished(consumer, min(holeEnd, t.Next), t.Next)
 	}
 	if err != nil || count == 0 {
 		return Lag{Gone: gone}, err

@@ -40,15 +40,14 @@ func (rs *Records) estimateFloor(t Topic) (point, error) {
 		return p, err
 	}
 	floor := max(t.Floor, k.Position)
-	p.offset = k.Next - min(k.Next-k.First, record.Offset(k.End-floor)) // offsets advance no faster than positions
+	p.offset = max(k.First, t.Gaps().Back(k.Next, uint64(k.End-floor))) // outside gaps, offsets advance no faster than positions
 	p.bytes = k.BytesBefore + uint64(float64(k.Raw-k.Headers)*float64(floor-k.Position)/float64(k.End-k.Position))
 	if t.known != nil {
 		if known := t.known.Load(); known != nil && known.floor <= t.Floor {
 			p.offset = max(p.offset, known.offset)
 		}
 	}
-	keys := rs.c.KeysOf(t.ID)
-	return point{keys.LowestAt(t.Floor, min(p.offset, t.Next)), min(p.bytes, t.Bytes)}, nil
+	return point{t.LowestAt(rs.c.KeysOf(t.ID).Compaction, min(p.offset, t.Next)), min(p.bytes, t.Bytes)}, nil
 }
 
 // EstimateLowest is Lowest without the bucket. If the floor lies in an evicted chunk, the result may be too low by a part of
@@ -58,8 +57,11 @@ func (rs *Records) EstimateLowest(t Topic) (record.Offset, error) {
 	return p.offset, err
 }
 
-// ReadableFrom returns the higher of an offset and Lowest. It needs no bucket for an offset beyond the chunk with the floor.
+// ReadableFrom returns the higher of an offset and Lowest, but a gap is always readable. It needs no bucket for an offset beyond the chunk with the floor.
 func (rs *Records) ReadableFrom(t Topic, offset record.Offset) (record.Offset, error) {
+	if t.Gaps().Has(offset) {
+		return offset, nil
+	}
 	lowest, err := rs.Lowest(t.with(pack.NoRequest))
 	if k := evictedChunk(err); k != nil && offset >= k.Next {
 		return offset, nil

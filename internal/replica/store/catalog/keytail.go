@@ -160,7 +160,7 @@ func (k *topicKeys) extend() error {
 		x.mu.Unlock()
 	}
 	// A topic that gets keys late could otherwise fill the memory with the rows of its whole log.
-	backlog := int64(t.Next - x.next)
+	backlog := int64(t.Gaps().Count(x.next, t.Next))
 	x.isShort.Store(backlog > max(largeBacklog, 2*MaxUnpackedKeys-k.c.Keys.tails.rows.Load()))
 	if x.isShort.Load() {
 		return ErrNotIndexed

@@ -377,7 +377,7 @@ func (m *merge) stepBackward(p *mergedPartition, stepBytes int, bound rank) erro
 			return err
 		}
 		p.lowest = max(p.lowest, lowest)
-		averageBytes := p.Bytes/uint64(max(p.Next, 1)) + 1
+		averageBytes := p.Bytes/max(p.Gaps().Count(0, p.Next), 1) + 1
 		p.window = record.Offset(max(uint64(stepBytes)/averageBytes, 1))
 		m.move(p, p.offset, p.head)
 		return nil
@@ -450,7 +450,7 @@ func (rs *Records) positionIfLarge(t *Topic, offset record.Offset) (_ record.Pos
 	if k := rs.c.Packs.ChunkAt(v.Runs.Between(t.Floor, t.PositionAfter), t.ID, offset); k != nil {
 		return k.Position, k.IsLarge()
 	}
-	a, err := rs.c.log.FindInChain(t.chain(v), uint64(offset))
+	a, err := rs.c.log.FindInChain(t.chainAt(v, offset), uint64(offset))
 	return record.Position(a.FirstOffset), err == nil && record.IsLarge(int(a.Len)) // the read reports an error
 }
 
@@ -470,7 +470,7 @@ func (rs *Records) earliestPosition(t *Topic, offset record.Offset, from record.
 	if record.Position(offset) < t.split {
 		return from
 	}
-	a, err := rs.c.log.FindInChain(t.chain(v), uint64(offset))
+	a, err := rs.c.log.FindInChain(t.chainAt(v, offset), uint64(offset))
 	if err != nil { // the read reports it
 		return from
 	}

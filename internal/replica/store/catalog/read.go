@@ -15,19 +15,10 @@ import (
 // Records reads records from the log and the packs, and converts between their offsets, positions and times.
 type Records struct{ c *Catalog }
 
-// chain returns the description with which the log finds the batches appended to t since topics were enabled.
-func (t *Topic) chain(v *View) commitlog.Chain {
-	c := commitlog.Chain{Topic: t.ID, Next: uint64(t.Next), Bytes: t.Bytes, Floor: uint64(max(t.Floor, v.Packed))}
-	if t.PositionAfter > t.split {
-		c.End = uint64(t.PositionAfter)
-	}
-	return c
-}
-
 // Read returns complete batches of t, beginning with the one that contains offset: as many as fit in maxBytes, but at
 // least one. The buffer function provides the memory, as in commitlog.Log.ReadInto. The numbers in a
 // *commitlog.OutOfRangeError are offsets of the topic, not positions. Erased records come as placeholders, and
-// compacted and aborted ones as holes. It ends at t.ReadEnd.
+// compacted and aborted ones as holes. A gap is a hole too, and a read of its own. It ends at t.ReadEnd.
 func (rs *Records) Read(t Topic, offset record.Offset, maxBytes int, buffer func(int) []byte) ([]record.Batch, error) {
 	return rs.read(&t, offset, maxBytes, buffer, func(v *View) ([]record.Batch, error) { return rs.readLog(v, &t, offset, maxBytes, buffer) })
 }
@@ -101,7 +92,7 @@ func (rs *Records) locate(partition *Topic, offset record.Offset) (_ record.Batc
 		if record.Position(offset) < t.split {
 			a, err = rs.c.log.BatchAt(uint64(offset))
 		} else {
-			a, err = rs.c.log.FindInChain(t.chain(v), uint64(offset))
+			a, err = rs.c.log.FindInChain(t.chainAt(v, offset), uint64(offset))
 		}
 		if err != nil || v.Aborted.Has(t.ID, offset) {
 			a.Len = 0
@@ -132,6 +123,9 @@ func (rs *Records) WithCleanState(t *Topic, read func()) (s record.CleanState) {
 
 // read looks for an offset in the log, and then in the packs.
 func (rs *Records) read(t *Topic, offset record.Offset, maxBytes int, buffer func(int) []byte, fromLog func(*View) ([]record.Batch, error)) (batches []record.Batch, _ error) {
+	if gap, ok := t.gapAt(offset); ok && offset < t.ReadEnd() {
+		return []record.Batch{gap}, nil
+	}
 	if offset >= t.ReadEnd() || offset < t.Pins.From {
 		return nil, rs.OutOfRange(*t, offset)
 	}
@@ -170,6 +164,7 @@ func (rs *Records) readPacks(v *View, t *Topic, offset record.Offset, maxBytes i
 	if isSparse && batches == nil && err == nil {
 		batches, err = rs.lastHole(v, t, offset)
 	}
+	batches = t.endAtGap(batches, offset)
 	// The view may be newer than t. A hole among the later records must not count below.
 	batches = batches[:sort.Search(len(batches), func(i int) bool { return batches[i].First >= t.Next })]
 	isFound := len(batches) > 0 && batches[0].PositionOf(offset) >= max(t.Floor, v.Lowest)
@@ -191,7 +186,7 @@ func (rs *Records) readPacks(v *View, t *Topic, offset record.Offset, maxBytes i
 	if lowestErr != nil || offset >= lowest {
 		return nil, cmp.Or(err, lowestErr, ErrRestoring)
 	}
-	return nil, &commitlog.OutOfRangeError{Offset: uint64(offset), Lowest: uint64(lowest), Next: uint64(t.Next)}
+	return nil, t.outOfRange(offset, lowest)
 }
 
 // lastHole returns the hole from an offset up to the topic's first unpacked record, or nothing.
@@ -213,7 +208,7 @@ func (rs *Records) OutOfRange(t Topic, offset record.Offset) error {
 	if err != nil {
 		return err
 	}
-	return &commitlog.OutOfRangeError{Offset: uint64(offset), Lowest: uint64(lowest), Next: uint64(t.Next)}
+	return t.outOfRange(offset, lowest)
 }
 
 // NextPosition returns the position below which this node's records are readable. It takes no lock.

@@ -171,6 +171,9 @@ func (r *Reader) Partitions() (firstID uint64, count int) {
 	return firstID, count
 }
 
+// TopicID returns the lowest id among the partitions that the reader or its bookmark has seen, or 0.
+func (r *Reader) TopicID() uint64 { return r.topicID }
+
 // LogEnd returns the position up to which the last Read has looked at the log.
 func (r *Reader) LogEnd() record.Position { return r.logEnd }
 
@@ -275,7 +278,7 @@ func (r *Reader) findPartitions() (topics []Topic, err error) {
 	if err != nil {
 		return nil, err
 	}
-	hasID := func(t Topic) bool { return t.ID == r.query.TopicID }
+	hasID := func(t Topic) bool { return t.AnswersTo(r.query.TopicID, r.query.Offset) }
 	if !r.hasBegun && r.query.TopicID != 0 && !slices.ContainsFunc(topics, hasID) {
 		return nil, ErrNotFound
 	}
@@ -283,10 +286,10 @@ func (r *Reader) findPartitions() (topics []Topic, err error) {
 		topics[i] = topics[i].with(r.query.Patience)
 	}
 	// Partition 0 cannot stand for the topic, since a topic of dead letters may get it after other partitions.
-	id := slices.MinFunc(topics, func(a, b Topic) int { return cmp.Compare(a.ID, b.ID) }).ID
-	r.topicID = cmp.Or(r.topicID, id)
-	if id != r.topicID { // the name belongs to a new topic
-		return nil, ErrNotFound
+	first := slices.MinFunc(topics, func(a, b Topic) int { return cmp.Compare(a.ID, b.ID) })
+	r.topicID = cmp.Or(r.topicID, first.ID)
+	if first.ID != r.topicID { // the name belongs to a new or a restored topic
+		return topics, r.resumeInSuccessor(topics, new(first))
 	}
 	return topics, nil
 }

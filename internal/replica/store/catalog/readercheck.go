@@ -162,7 +162,7 @@ func (r *Reader) hasFloorPassedBookmark() bool {
 		t := &r.c.byID[p.ID].staged
 		floorSum += distance(position, t.Floor)
 		// A partition's first record moves its floor too. One that still begins at offset 0 has deleted nothing.
-		hasDeleted = hasDeleted || t.Floor > position && t.Keys.LowestAt(t.Floor, p.returned) > 0
+		hasDeleted = hasDeleted || t.Floor > position && t.LowestAt(t.Keys.Compaction, p.returned) > 0
 	}
 	return hasDeleted && floorSum != r.resumed.floorSum || r.c.View().Lowest > position
 }

@@ -3,6 +3,7 @@ package catalog
 import (
 	"cmp"
 	"fmt"
+	"math"
 
 	"github.com/logd-io/logd/internal/replica/store/pack"
 	"github.com/logd-io/logd/internal/wire/record"
@@ -111,7 +112,7 @@ func (r *Reader) resolveSpan(topics []Topic) error {
 			if err != nil {
 				return err
 			}
-			highs = lowered(highs, s.until.last)
+			highs = lowered(topics, highs, s.until.last)
 		}
 	}
 	if r.query.Backward {
@@ -159,10 +160,10 @@ func (r *Reader) resolveFrom(topics []Topic) (map[int]record.Offset, error) {
 	}
 	if r.resumed != nil {
 		r.span.slack = sum - min(sum, from.offsetSum)
-		return lowered(lowered(offsets, from.last), r.span.slack), nil
+		return lowered(topics, offsets, from.last+min(r.span.slack, math.MaxUint64-from.last)), nil
 	}
 	from.offsetSum = sum
-	lows := lowered(offsets, from.last)
+	lows := lowered(topics, offsets, from.last)
 	if r.query.Backward {
 		return lows, nil
 	}
@@ -171,10 +172,14 @@ func (r *Reader) resolveFrom(topics []Topic) (map[int]record.Offset, error) {
 	return readable, findInEach(readable, topics, func(t Topic) (record.Offset, error) { return r.c.Records.ReadableFrom(t, lows[partitionOf(t.Name)]) })
 }
 
-func lowered(offsets map[int]record.Offset, by uint64) map[int]record.Offset {
+// lowered returns the offsets of the partitions, each moved back by so many that lie in no gap.
+func lowered(topics []Topic, offsets map[int]record.Offset, by uint64) map[int]record.Offset {
 	lower := make(map[int]record.Offset, len(offsets))
-	for number, offset := range offsets {
-		lower[number] = offset - min(offset, record.Offset(by))
+	for i := range topics {
+		number := partitionOf(topics[i].Name)
+		if offset, ok := offsets[number]; ok {
+			lower[number] = topics[i].Gaps().Back(offset, by)
+		}
 	}
 	return lower
 }

@@ -71,9 +71,10 @@ func endAt(batches []record.Batch, end record.Offset) []record.Batch {
 }
 
 func (rs *Records) readPieces(q pieceQuery) ([]Piece, error) {
-	if q.frames == NoFrames {
+	if q.frames == NoFrames || q.topic.Gaps().Has(q.wanted.From) {
 		return rs.readDecoded(q)
 	}
+	q.wanted.To = min(q.wanted.To, q.topic.stretchEnd(q.wanted.From))
 	for {
 		var r pieceRead
 		err := rs.c.withView(&q.topic, func(v *View) error {

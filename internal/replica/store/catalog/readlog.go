@@ -7,7 +7,10 @@ import (
 
 // readLog returns batches of t from the log, decoded, beginning with the one that contains offset. It applies no visibility.
 func (rs *Records) readLog(v *View, t *Topic, offset record.Offset, maxBytes int, buffer func(int) []byte) ([]record.Batch, error) {
-	got, err := rs.readChain(t.chain(v), t, offset, maxBytes, buffer)
+	if gap, ok := t.gapAt(offset); ok {
+		return []record.Batch{gap}, nil
+	}
+	got, err := rs.readChain(t.chainAt(v, offset), t, offset, maxBytes, buffer)
 	if err != nil {
 		return nil, err
 	}
@@ -28,7 +31,7 @@ type storedBatch struct {
 // readLogAsStored is like readLog, but leaves frames undecoded. After the first batch, the stored bytes fit in maxStored, and
 // the decoded ones in maxBytes.
 func (rs *Records) readLogAsStored(v *View, t *Topic, offset record.Offset, maxStored, maxBytes int, buffer func(int) []byte) ([]storedBatch, error) {
-	chain := t.chain(v)
+	chain := t.chainAt(v, offset)
 	chain.MaxStored = max(maxStored, 1)
 	got, err := rs.readChain(chain, t, offset, maxBytes, buffer)
 	if err != nil {

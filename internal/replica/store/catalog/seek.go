@@ -4,6 +4,7 @@ import (
 	"errors"
 	"math"
 
+	"github.com/logd-io/logd/internal/replica/state/manifest"
 	"github.com/logd-io/logd/internal/replica/store/pack"
 	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/pkg/commitlog"
@@ -71,7 +72,7 @@ func (rs *Records) seekLog(v *View, t *Topic, position record.Position, since in
 	if position < t.split { // estimate: assume that the records from before topics were enabled have equal sizes
 		return point{record.Offset(position), uint64(float64(t.splitBytes) * float64(position) / float64(t.split))}, nil
 	}
-	offset, bytes, err := rs.c.log.SeekChain(t.chain(v), uint64(position))
+	offset, bytes, err := rs.c.log.SeekChain(t.chainFrom(v, position), uint64(position))
 	p := point{record.Offset(offset), bytes}
 	if err != nil || since == anyTime || t.Origin.ID == 0 {
 		return p, err
@@ -93,11 +94,11 @@ func (rs *Records) skipOlderCopies(v *View, t *Topic, p point, since int64) (poi
 	if p.offset >= t.Next {
 		return p, nil
 	}
-	if first, err := rs.c.log.FindInChain(t.chain(v), uint64(p.offset)); err != nil || first.Timestamp >= since {
+	if first, err := rs.c.log.FindInChain(t.chainAt(v, p.offset), uint64(p.offset)); err != nil || first.Timestamp >= since {
 		return p, err
 	}
 	for p.offset < t.Next {
-		batches, err := rs.c.log.ReadChain(t.chain(v), uint64(p.offset), skipBytes, nil)
+		batches, err := rs.c.log.ReadChain(t.chainAt(v, p.offset), uint64(p.offset), skipBytes, nil)
 		if err != nil {
 			return point{}, err
 		}
@@ -105,7 +106,7 @@ func (rs *Records) skipOlderCopies(v *View, t *Topic, p point, since int64) (poi
 			if b.Timestamp >= since {
 				return p, nil
 			}
-			p.offset = record.Offset(b.TopicOffset + uint64(b.Count))
+			p.offset = t.Gaps().Pass(record.Offset(b.TopicOffset + uint64(b.Count)))
 			p.bytes += uint64(len(b.Records))
 		}
 	}
@@ -115,11 +116,15 @@ func (rs *Records) skipOlderCopies(v *View, t *Topic, p point, since int64) (poi
 // floorOf returns the lowest readable offset of t, which may lie in a hole.
 func (rs *Records) floorOf(t *Topic) (point, error) {
 	p, err := rs.firstOf(t)
-	if err == nil && t.HasRecords() && t.Floor < rs.c.View().Packed {
-		keys := rs.c.KeysOf(t.ID)
-		p.offset = keys.LowestAt(t.Floor, p.offset)
+	if err != nil || t.seesPins && t.HasPins() && t.Past != nil {
+		return p, err
 	}
-	return p, err
+	var compaction manifest.Compaction
+	if t.HasRecords() && t.Floor < rs.c.View().Packed {
+		compaction = rs.c.KeysOf(t.ID).Compaction
+	}
+	p.offset = t.LowestAt(compaction, p.offset)
+	return p, nil
 }
 
 // firstOf returns the first record of t.

@@ -31,6 +31,9 @@ func (u *Update) Add(c entry.Control) {
 	if c.Topic != nil && c.Topic.Op != entry.Trim {
 		u.Bases = append(u.Bases, record.BaseTopic(c.Topic.Name))
 	}
+	if c.Jump != nil && c.Jump.Topic != "" {
+		u.Names = append(u.Names, c.Jump.Topic)
+	}
 	if c.Keep != nil {
 		u.Names = append(u.Names, c.Keep.Topic)
 	}
@@ -74,6 +77,7 @@ func (c *Catalog) Load(m *machine.Machine) {
 	clear(c.slots)
 	c.laterSlots = 0
 	clear(c.byID)
+	clear(c.successors)
 	clear(c.Keys.topicIDs)
 	clear(c.withOpenByID)
 	clear(c.largestParts)
@@ -138,6 +142,7 @@ func (c *Catalog) stage(m *machine.Machine, u Update) {
 		c.shares = sharesOf(m)
 	}
 	firstNewID := c.summary.NextID
+	u.All = u.All || m.Summary().Jumps != c.summary.Jumps
 	c.staged = m.Next
 	c.applied = m.Applied
 	c.summary = m.Summary()
@@ -208,20 +213,23 @@ func (c *Catalog) put(t machine.Topic) {
 		s.write = len(c.written)
 	}
 	c.floors.Move(s.staged.FloorKey(), t.FloorKey())
-	added := t.Next - s.staged.Next
+	added := record.Offset(t.Gaps().Count(s.staged.Next, t.Next))
 	if t.HasKeys() && !s.staged.HasKeys() {
 		c.Keys.topicIDs[t.ID] = struct{}{}
-		added = t.Next
+		added = record.Offset(t.Gaps().Count(0, t.Next))
 	}
 	if t.Keys.Nulls.Since != s.staged.Keys.Nulls.Since { // the index in memory lists the new tombstones as values
 		delete(c.Keys.tails.byTopic, t.ID)
-		added = t.Next
+		added = record.Offset(t.Gaps().Count(0, t.Next))
 	}
 	c.Keys.tails.note(&t, added, c.View())
 	c.noteOpen(&t)
 	c.noteLargePart(&t)
 	if s.staged.ID != 0 && !retainsAlike(&s.staged, &t) {
 		c.rules.Add(1)
+	}
+	for _, id := range t.FormerIDs() {
+		c.successors[id] = t.ID
 	}
 	s.staged = t
 	c.journal.note(s)
@@ -244,6 +252,9 @@ func (c *Catalog) remove(s *slot) {
 	delete(c.slots, t.Name)
 	c.laterSlots -= min(partitionOf(t.Name), 1)
 	delete(c.byID, t.ID)
+	for _, id := range t.FormerIDs() {
+		delete(c.successors, id)
+	}
 	delete(c.withOpenByID, t.ID)
 	delete(c.largestParts, t.Name) // partition 0 has the bare name, and all partitions go together
 	if t.HasKeys() {

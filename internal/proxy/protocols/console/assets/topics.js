@@ -11,7 +11,7 @@ import {observe, rate} from './series.js';
 import {waitingNote} from './transactions.js';
 
 // recordsOf is an upper bound in a topic with keys, where compaction leaves holes.
-export const recordsOf = (topic) => topic.next_offset - topic.lowest_offset;
+export const recordsOf = (topic) => topic.next_offset - topic.lowest_offset - (topic.gap_offsets ?? 0);
 
 function rateOf(topic) {
   const perSecond = rate(observe(`topic ${topic.id} ${topic.name}`, topic.next_offset));

@@ -1,0 +1,146 @@
+package machine
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/logd-io/logd/internal/replica/state/entry"
+	"github.com/logd-io/logd/internal/wire/record"
+)
+
+// This file lets a restored partition stand in for the one that it replaces: for its offsets, its readers and its request ids.
+
+// FormerIDs returns the ids of the partitions that restores have replaced by t, oldest first.
+func (t *Topic) FormerIDs() []uint64 {
+	if t.Past == nil {
+		return nil
+	}
+	return t.Past.FormerIDs
+}
+
+// AnswersTo reports whether a reader may go on in t that has got the records of the partition with that id up to an offset.
+// If the offset lies inside a gap, it has got records that a restore has undone.
+func (t *Topic) AnswersTo(id uint64, offset record.Offset) bool {
+	isInGap := offset > 0 && t.Gaps().Has(offset-1) && t.Gaps().Has(offset)
+	return id == t.ID || slices.Contains(t.FormerIDs(), id) && !isInGap
+}
+
+// rememberEnd precedes the deletion of t by the entry at index.
+func (s *topics) rememberEnd(t *Topic, index uint64) {
+	// An aborted restore's copy has given out nothing, and must not displace what it was to replace.
+	if s.Format < entry.Format6 || t.IsPartlyRestored(s.links) {
+		return
+	}
+	if s.formerEnds.Get(t.Name) == nil {
+		s.forgetOldEnds()
+		s.formerEnds.Insert(formerEnd{name: t.Name})
+	}
+	e := s.formerEnds.Edit(t.Name)
+	e.next = max(e.next, t.Next)
+	e.ids = append(slices.Clip(t.FormerIDs()), t.ID)
+	e.ids = e.ids[max(len(e.ids)-maxFormerIDs, 0):]
+	e.index = index
+}
+
+// forgetOldEnds frees a tenth of a full table, so that the deletion of 1,000 partitions sorts it only once.
+func (s *topics) forgetOldEnds() {
+	if s.formerEnds.Len() < MaxFormerEnds {
+		return
+	}
+	all := slices.SortedStableFunc(s.formerEnds.All, func(a, b *formerEnd) int { return cmp.Compare(a.index, b.index) })
+	for _, e := range all[:MaxFormerEnds/10] {
+		s.formerEnds.Delete(e.name)
+	}
+}
+
+// succeed makes a promoted copy continue beyond all that was given out under its name. t is a row from Edit.
+func (m *Machine) succeed(t *Topic, c *entry.MirrorChange, result *Result) {
+	s := m.topics
+	if t.Past != nil && t.Past.Coming != nil {
+		t.editPast().Coming = nil
+	}
+	var former *formerEnd
+	if c.Restore.IsSet {
+		former = s.formerEnds.Get(t.Name)
+	}
+	if c.Restore.IsOwn {
+		ids := []uint64{t.Origin.ID}
+		if former != nil && slices.Contains(former.ids, t.Origin.ID) { // otherwise a topic that was created since had the name
+			ids = former.ids
+		}
+		t.editPast().FormerIDs = ids
+	}
+	switch {
+	case former != nil:
+		m.skipTo(t, former.after(t), result)
+	case c.JumpTo != 0:
+		m.skipTo(t, record.AfterJump(t.Next, c.JumpTo), result)
+	}
+}
+
+// after returns where t continues. A gap ends one past the former end, so that a reader at that end stands inside it, and differs
+// from one that has passed it.
+func (e *formerEnd) after(t *Topic) record.Offset {
+	if e.next <= t.Next {
+		return t.Next
+	}
+	return e.next + 1
+}
+
+// continueRestored follows the creation of t. A restored topic may get partitions and dead letters back that its backup lacked.
+func (s *topics) continueRestored(t *Topic) {
+	former := s.formerEnds.Get(t.Name)
+	if former == nil {
+		return
+	}
+	first := s.byName(erasedName(t.Name))
+	if first != nil && first.Origin.Promoted && s.links[first.Origin.Link].IsRestore && s.checkWritable(t.Name) == Accepted {
+		s.appendGap(t, former.after(t), 0)
+	}
+}
+
+// findInFormer is findPart for the request ids of the partitions that t has replaced. An id holds only if t has its records.
+func (m *Machine) findInFormer(t *Topic, group []record.Part, i int, digest uint32) (_ PartOutcome, known bool) {
+	for _, former := range slices.Backward(t.FormerIDs()) {
+		id := requestIDIn(&Topic{ID: former, Name: t.Name}, group, i)
+		if o, known := m.findID(t, id, group, i, digest); known && m.topics.hasRestored(t, &group[i], o) {
+			return o, true
+		}
+	}
+	return PartOutcome{}, false
+}
+
+// hasRestored reports whether a restore has certainly brought back the records of p, which o locates in a predecessor of t.
+func (s *topics) hasRestored(t *Topic, p *record.Part, o PartOutcome) bool {
+	if o.Spread != nil && o.Spread.Partitions > 1 {
+		// For several pieces, the id has only a position, which says nothing in t. For one, only p tells its partition.
+		if len(o.Spread.Offsets) != 1 || !p.IsSpread() || p.Spread.Partitions != o.Spread.Partitions {
+			return false
+		}
+		for _, piece := range p.Pieces {
+			t = s.byName(piece.Topic)
+		}
+	}
+	end := o.Offset + record.Offset(p.Count)
+	return t != nil && end <= t.Next && t.Gaps().Within(o.Offset, end) == nil
+}
+
+// renewRestoredGroups follows the promotion of a restore. The returning offsets of a group would otherwise expire by the time
+// that the group has been idle without them.
+func (m *Machine) renewRestoredGroups(topic string, result *Result) {
+	s := m.topics
+	restored := map[string]bool{}
+	for _, name := range entry.WithLetters(topic) {
+		for _, t := range s.rowsOf(name) {
+			for c := range s.consumersOf(t.Name) {
+				restored[c.Name] = restored[c.Name] || !c.Queue
+			}
+		}
+	}
+	for _, g := range slices.Collect(m.Groups) {
+		if restored[g.Name] {
+			g.ActiveAt = 0
+			s.groups.put(g, result)
+		}
+	}
+}
