@@ -204,6 +204,7 @@ func (m *Machine) changeLink(old Link, link int, c *entry.MirrorChange, result *
 			if t.isCopyOf(link, t.Origin.ID) {
 				t = s.byID.Edit(t.ID)
 				t.Origin.Promoted = true
+				s.awaitQueues(t, false)
 				// The source may have committed the open records, which this cluster aborts. So a failback must compare them.
 				t.Origin.Until = t.ReadEnd()
 				t.AppendOnlyFrom = min(t.AppendOnlyFrom, t.Next) // this cluster names the writers of its own records
@@ -270,6 +271,9 @@ func (m *Machine) bind(link int, b *entry.Binding, skip bool) Verdict {
 		}
 	}
 	m.awaitGaps(t, b)
+	if !skip {
+		s.awaitQueues(t, b.AwaitsQueues)
+	}
 	t.Origin.Seen = max(t.Origin.Seen, b.Seen)
 	if s.Format >= entry.FormatTables && (t.PositionAfter == 0 || t.Pins.IsFilling) {
 		t.Origin.FirstEnd = t.Origin.Seen
