@@ -211,6 +211,7 @@ func (s *topics) create(name string, creator uint64, now int64) *Topic {
 	s.NextID++
 	s.Changes++
 	s.index(t)
+	s.continueRestored(t)
 	s.deleted = slices.DeleteFunc(s.deleted, func(d deletion) bool { return d.name == name })
 	if creator != 0 && !isPartition(name) {
 		s.created = s.createdInMinute(now) + 1
@@ -302,7 +303,7 @@ func (m *Machine) createTopic(c *entry.TopicChange) Verdict {
 		m.setConfig(s.create(name, c.Creator, c.Time), c.Config)
 	}
 	t := s.byID.Edit(s.ids[c.Name])
-	t.Next = c.First
+	t.Next = max(t.Next, c.First)
 	t.KafkaSettings = c.KafkaSettings
 	if c.Config.AppendOnly {
 		t.AppendOnlyFrom = max(c.First, c.AppendOnlyFrom)
@@ -392,6 +393,7 @@ func (m *Machine) removeTopic(c *entry.TopicChange, result *Result) {
 		// Consumers go by the topic's name. In a new topic of that name, their offsets would skip records.
 		s.removeConsumers(slices.Collect(s.consumersOf(t.Name)), result)
 		m.abortAllIn(t.ID)
+		s.rememberEnd(t, m.Applied)
 		s.remove(t)
 	}
 	s.transactions.unenrolTopic(c.Name)
