@@ -13,6 +13,7 @@ import (
 
 // model is what the cluster should hold. It uses the product's configurations as plain data, and calls none of their methods.
 type model struct {
+	format    int
 	topics    map[string]*topic
 	voters    []*voter
 	leaders   []*voter  // the voters that may have led since the last check

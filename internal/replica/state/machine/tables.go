@@ -95,6 +95,7 @@ var topicSchema = &table.Schema[uint64, Topic]{
 		row.Int(c, 15, &t.AppendOnlyFrom)
 		c.String(16, (*string)(&t.KafkaSettings))
 		row.Int(c, 17, &t.LargestPart)
+		c.Bool(37, &t.HasReportedStart)
 		c.String(30, (*string)(&t.DeletedQueues))
 		row.Message(c, 18, &t.Transactions, (*PartitionTransactions).fields)
 		row.Message(c, 27, &t.Erasures, (*TopicErasures).fields)

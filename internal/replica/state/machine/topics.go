@@ -49,6 +49,9 @@ type Topic struct {
 	AgeRaises    *AgeRaises    // from format 6 on; nil: there are none
 	Past         *Past         // nil unless a restore or a failover has touched it
 
+	// HasReportedStart says that a Kafka client has asked where a partition begins. Only partition 0 has it, from format 6 on.
+	HasReportedStart bool
+
 	// These follow from the queues, so no checkpoint has them. They are false before format 6.
 	HasQueues, HasDeadJobs bool
 }
