@@ -84,7 +84,7 @@ func (e QueueNotFound) GRPCStatus() *status.Status {
 // Nothing was appended.
 type AlreadyDone struct {
 	Topic, Name string
-	// Why is set if a redrive must leave out a dead letter, since it would undo a later change of its key.
+	// Why is set if a redrive must leave out a dead letter, since the queue does not list its job.
 	Why string
 }
 

@@ -43,7 +43,6 @@ var (
 	acked           = newCause("an ack")
 	cancelled       = newCause("a cancel")
 	keyCancelled    = newCause("a cancel by key")
-	letterRedriven  = newCause("the redrive of a dead job's letter")
 	purged          = newCause("a purge")
 	rewound         = newCause("a rewind")
 	jobTrimmed      = newCause("the trim of a job")
