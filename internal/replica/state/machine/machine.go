@@ -117,6 +117,7 @@ func (m *Machine) Apply(index, term uint64, config bool, data []byte, result *Re
 		// A second application would give the entry's records new offsets, on this node only.
 		return false, nil
 	}
+	m.noteTerm(term)
 	m.Applied = index
 	m.term = term
 	m.rowsChanged = 0
@@ -227,6 +228,8 @@ func (m *Machine) carryOut(c *entry.Control, result *Result) (_ Verdict, err err
 		return m.keep(c.Keep, result), nil
 	case c.KeptNulls != nil:
 		return m.keepImportedNulls(c.KeptNulls), nil
+	case c.Jump != nil:
+		return m.jump(c.Jump, result), nil
 	case c.Tick != nil:
 		m.advanceTime(c.Tick)
 	case c.Topic != nil:
@@ -239,7 +242,8 @@ func (m *Machine) carryOut(c *entry.Control, result *Result) (_ Verdict, err err
 		return v, nil
 	case c.Mirror != nil:
 		v := m.changeMirror(c.Mirror, result)
-		if v == Accepted && c.Mirror.Op == entry.Promote {
+		isOneTopic := c.Mirror.Restore.IsSet && m.Format() >= entry.Format6 // see renewRestoredGroups
+		if v == Accepted && c.Mirror.Op == entry.Promote && !isOneTopic {
 			m.forgetGroupTimes(result)
 		}
 		return v, nil

@@ -74,6 +74,7 @@ func (s *topics) startJobs(c *Consumer) {
 		s.renewTable(c)
 		c.Jobs.Replace(c.OpenPage(0))
 	})
+	s.finishGaps(c)
 	c.Open = nil
 	c.BacklogEnd = s.byName(c.Topic).Next
 	if dead := s.byName(c.Topic + record.DeadSuffix); dead != nil {

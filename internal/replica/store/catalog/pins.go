@@ -111,7 +111,7 @@ func (sp *Space) bytesAround(v *View, t *Topic, offset record.Offset) (from, to 
 	if split := uint64(t.split); i < split {
 		return t.splitBytes / split * i, t.splitBytes / split * (i + 1), nil
 	}
-	a, err := sp.c.log.FindInChain(t.chain(v), i)
+	a, err := sp.c.log.FindInChain(t.chainAt(v, offset), i)
 	if err != nil {
 		return 0, 0, err
 	}
