@@ -69,9 +69,15 @@ func (e GroupNotFound) GRPCStatus() *status.Status {
 }
 
 // QueueNotFound says that the topic has no such queue, or that a receipt is from an earlier queue of that name.
-type QueueNotFound struct{ Topic, Queue string }
+type QueueNotFound struct {
+	Topic, Queue string
+	IsReplaced   bool // a queue of that name exists; only the message says so
+}
 
 func (e QueueNotFound) Error() string {
+	if e.IsReplaced {
+		return fmt.Sprintf("queue %q of topic %q was restored or recreated, so its earlier receipts are stale; receive its jobs again", e.Queue, e.Topic)
+	}
 	return fmt.Sprintf("queue %q of topic %q does not exist, or was deleted meanwhile; check its name, or run logd queue create", e.Queue, e.Topic)
 }
 

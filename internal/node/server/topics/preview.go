@@ -125,7 +125,7 @@ func (s *Service) countLosses(ctx context.Context, t catalog.Topic, lowest recor
 		}
 	}
 	p.RetainSeconds = uint64((age + time.Second - 1) / time.Second)
-	p.Records = uint64(max(end, lowest) - lowest)
+	p.Records = t.Gaps().Count(lowest, end)
 	hasHolesOrPins := t.AllowsHoles() || after.SparesJobs() && queues.Has(lowest, end)
 	p.AtMost = e.hasGuessed || p.Records > 0 && hasHolesOrPins
 	return p
