@@ -68,20 +68,24 @@ func (r *Replica) diskBytes() uint64 {
 // ReportStart returns where a reader should begin a partition, and keeps that start readable for some minutes; see
 // retention.Enforcer.ReportStart.
 func (r *Replica) ReportStart(id uint64) (record.Position, error) {
-	// The next leader must know that there are readers, before any of them has a start.
-	if e := r.engine.Load(); e != nil && r.topics.Format() >= entry.Format6 && !r.topics.HasReportedStarts() {
+	t, err := r.topics.FindID(id)
+	if err == nil {
+		t, err = r.topics.Find(record.BaseTopic(t.Name))
+	}
+	if err != nil {
+		return 0, err
+	}
+	// The next leader must know that the topic has such readers, before any of them has a start.
+	if e := r.engine.Load(); e != nil && r.topics.Format() >= entry.Format6 && !t.HasReportedStart {
 		ctx, cancel := context.WithTimeout(context.Background(), noteStartTimeout)
 		defer cancel()
-		note := entry.Keep{Op: entry.NoteStart}
+		note := entry.Keep{Op: entry.NoteStart, Topic: t.Name, ID: t.ID}
 		if _, err := e.Propose(ctx, entry.ChangeKeep(note), note.String()); err != nil {
 			return 0, e.notLeader() // whatever the outcome, the client may ask again
 		}
 	}
 	return r.retention.ReportStart(id)
 }
-
-// HoldingQueues returns the queues whose jobs the cluster's limits spare from format 6 on. It works in any format.
-func (r *Replica) HoldingQueues() []record.Consumer { return r.retention.HoldingQueues() }
 
 // Retain replaces Config.Retain, which applies while this node leads. Give every node the same limits. It does not bring
 // deleted records back. It waits for a deletion that is in flight, so that none by the old limits follows.

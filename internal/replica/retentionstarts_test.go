@@ -189,7 +189,7 @@ func TestFinishedJobsWaitForAReportedStart(t *testing.T) {
 	}
 }
 
-func TestANewLeaderKeepsEveryStartOnceAKafkaClientHasAskedForOne(t *testing.T) {
+func TestANewLeaderKeepsTheStartOfATopicInWhichAKafkaClientHasAskedForOne(t *testing.T) {
 	t.Parallel()
 	withSizes(t, 3, func(c *replica.Config) { c.FirstFormat = replica.Format }, func(t *testing.T, c sizedCluster) {
 		topics := []string{"asked", "other"}
@@ -206,11 +206,12 @@ func TestANewLeaderKeepsEveryStartOnceAKafkaClientHasAskedForOne(t *testing.T) {
 		}
 		c.fillEach(topics, 100)
 		replaceLeader()
-		require.Equal(t, 200, c.kept(topics...), "a cluster without such clients waits for none")
+		require.Equal(t, 200, c.kept(topics...), "a topic without such clients waits for none")
 
 		c.reportStart("asked")
 		replaceLeader()
-		require.Equal(t, 400, c.kept(topics...))
+		require.Equal(t, 200, c.kept("asked"))
+		require.Equal(t, 100, c.kept("other"))
 		time.Sleep(startEnded)
 		require.Equal(t, 200, c.kept(topics...))
 	})

@@ -139,7 +139,7 @@ func TestAReadersQueueNeverMakesProducesFail(t *testing.T) {
 		for range 4 {
 			s.fill("clicks", 400)
 			c.pass(2)
-			require.False(t, s.topic("clicks").IsFull || c.topic().IsFull)
+			require.False(t, s.topic("clicks").IsFull || c.topic().IsFull, "a produce would fail")
 		}
 		unfinished, lost := c.count(spy)
 		require.InDelta(t, 448, unfinished, 64, "an eighth below its level")

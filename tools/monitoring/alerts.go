@@ -221,8 +221,8 @@ func nodeAlerts() []Rule {
 			"No node has uploaded them again. Their records cannot be restored, and cannot be read unless a node still has them."),
 		alert(warning, "LogdUnfinishedNearLimit", "5m",
 			`logd_topic_unfinished_ratio > 0.8`,
-			"Unfinished jobs take {{ $value | humanizePercentage }} of the retain_size of topic {{ $labels.topic }}.",
-			"The topic has keep_unfinished. At 100 %, writes to the topic fail. No job is lost."),
+			"Jobs take {{ $value | humanizePercentage }} of the space at which topic {{ $labels.topic }} is full.",
+			"At 100 %, writes to the topic fail. No job is lost."),
 		alert(warning, "LogdSurveyStale", "5m",
 			`logd_consumers_survey_age_seconds > 300`,
 			"The figures of consumers at {{ $labels.instance }} are {{ $value | humanizeDuration }} old.",
@@ -239,7 +239,7 @@ func nodeAlerts() []Rule {
 			"The leader's admin page names the limit and its largest user. At the limit, creating one fails with TOPIC_LIMIT or CONSUMER_LIMIT. Existing ones keep working."),
 		// Dead jobs make way. Scheduling stops at 80 % of the limit, and the alert fires at 80 % of that.
 		alert(warning, "LogdJobsNearLimit", "5m",
-			`max by (`+by+`) ((logd_quota_used{kind="jobs"} - on (`+by+`, instance) logd_consumers_jobs{state="dead"})`+
+			`max by (`+by+`) (logd_quota_used{kind="jobs"}`+
 				` / on (`+by+`, instance) logd_quota_limit{kind="jobs"}) >= 0.64`,
 			"The unfinished jobs of {{ $labels.job }} take {{ $value | humanizePercentage }} of queues.max_jobs.",
 			"The admin page names the largest queue. At 80 %, scheduling fails, and at 85 % a busy key holds up its queue. From 90 % on, queues stop taking new jobs."),

@@ -127,7 +127,7 @@ func Node() Dashboard {
 				query{`max by (topic) (logd_topic_bytes{@})`, "{{topic}}"},
 				query{`max by (topic) (logd_topic_stored_bytes{@})`, "{{topic}} stored"},
 				query{`max by (topic) (logd_topic_held_bytes{@})`, "{{topic}} holds"}),
-			graph("Unfinished jobs by topic", "percentunit", "Their share of `retain_size`, in topics with `keep_unfinished`. A full topic refuses writes.",
+			graph("Unfinished jobs by topic", "percentunit", "Their share of the space at which a topic is full, and refuses writes.",
 				query{`max by (topic) (logd_topic_unfinished_ratio{@})`, "{{topic}}"},
 				query{`max by (topic) (logd_topic_full{@})`, "{{topic}} is full"}),
 			graph("Lowest offset by topic", "none", listedTopicsNote+" Retention raises it.",

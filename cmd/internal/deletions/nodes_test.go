@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/config"
+	"github.com/logd-io/logd/internal/replica/state/entry"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/pkg/client"
 )
@@ -138,10 +139,10 @@ func (w *world) elect() {
 	w.check()
 }
 
-// upgrade switches the cluster to the newest format. That changes nothing in the model.
+// upgrade switches the cluster to the newest format.
 func (w *world) upgrade() {
 	w.call("upgrade", "", func(ctx context.Context, cl *client.Client) error {
 		_, err := nodev1.NewNodeClient(cl.Conn()).Upgrade(ctx, &nodev1.UpgradeRequest{})
 		return err
-	}, func() {})
+	}, func() { w.format = entry.NewestFormat })
 }

@@ -2,7 +2,6 @@ package deletions
 
 import (
 	"cmp"
-	"math"
 	"slices"
 	"strings"
 	"time"
@@ -52,8 +51,6 @@ var (
 	pinKeyDeleted   = newCause("the deletion of a pinned job's key")
 	keepSwitchedOff = newCause("switching keep_unfinished off")
 	deadAge         = newCause("dead_age")
-	deadSize        = newCause("the size of a topic with dead jobs")
-	maxJobs         = newCause("queues.max_jobs")
 
 	groupExpired = newCause("the expiry of a group")
 )
@@ -88,7 +85,10 @@ func (m *model) allowDeletions() {
 		}
 		for _, q := range t.queues {
 			for _, j := range q.jobs {
-				j.allow(m.mayForget(t, q, j)...)
+				j.allow(m.mayLose(t, q, j)...)
+				if j.isDead() && time.Since(j.diedAt) >= q.deadAge() {
+					j.allow(deadAge)
+				}
 			}
 		}
 	}
@@ -112,7 +112,7 @@ func (m *model) ageOf(t *topic, v view) (time.Duration, cause) {
 
 // mayExpire returns why retention may take a record from plain readers.
 func (m *model) mayExpire(t *topic, r *item, v view) (causes []cause) {
-	if v.KeepUnfinished && !t.mayPass(r) || m.isPromised(t, r) {
+	if m.keepsUnfinished(t, v.TopicConfig) && !m.mayPass(t, r) || m.isPromised(t, r) {
 		return nil
 	}
 	if age, why := m.ageOf(t, v); age > 0 && time.Since(r.appendedAt) >= age {
@@ -121,7 +121,7 @@ func (m *model) mayExpire(t *topic, r *item, v view) (causes []cause) {
 	if v.RetainSize > 0 && t.mayExceed(r, v) {
 		causes = append(causes, topicSize)
 	}
-	if !isExempt(v.TopicConfig) && v.cluster.Size > 0 && m.mayExceed(t, r, int64(v.cluster.Size)) {
+	if !isExempt(v.TopicConfig) && v.cluster.Size > 0 && m.mayExceed(t, r, m.sizeBesideJobs(int64(v.cluster.Size))) {
 		causes = append(causes, clusterSize)
 	}
 	return causes
@@ -129,14 +129,14 @@ func (m *model) mayExpire(t *topic, r *item, v view) (causes []cause) {
 
 // mayPass is the rule of keep_unfinished: "Retention stops at the first job that some queue has yet to deliver. A topic
 // without a queue keeps all its records."
-func (t *topic) mayPass(r *item) bool {
+func (m *model) mayPass(t *topic, r *item) bool {
 	for _, q := range t.queues {
 		j := q.jobs[r.offset]
 		if j == nil || j.ordered != "" {
 			continue
 		}
 		// If only a block has keep_unfinished, nothing would pin the record.
-		if !j.isTracked || !t.config.KeepUnfinished {
+		if !j.isTracked || !t.config.KeepUnfinished && !m.sparesJobs() {
 			return false
 		}
 	}
@@ -274,43 +274,6 @@ func (t *topic) earliestApplied(tombstone *item) time.Time {
 	return at
 }
 
-// mayForget returns why a queue may drop a job whose record stays.
-func (m *model) mayForget(t *topic, q *queue, j *job) (causes []cause) {
-	if !j.isDead() {
-		return nil
-	}
-	if time.Since(j.diedAt) >= q.deadAge() {
-		causes = append(causes, deadAge)
-	}
-	if m.mayLackJobRows() {
-		causes = append(causes, maxJobs)
-	}
-	// "At retain_size, finished jobs go first, and then dead ones."
-	return append(causes, m.agreedCauses(t, func(v view) []cause {
-		if v.KeepUnfinished && t.heldBytes() > v.RetainSize {
-			return []cause{deadSize}
-		}
-		return nil
-	})...)
-}
-
-// mayLackJobRows reports whether the queues can have reached 70% of max_jobs: see "Tracked jobs" in docs/reference/limits.md.
-// A leader takes a moment to replicate its limit, so that of an earlier file or leader may still apply.
-func (m *model) mayLackJobRows() bool {
-	rows := 0
-	for _, t := range m.topics {
-		rows += len(t.queues) * len(t.records)
-	}
-	limit := math.MaxInt
-	for _, v := range m.voters {
-		limit = min(limit, v.file.Queues.MaxJobs)
-		for _, e := range v.earlier {
-			limit = min(limit, e.file.Queues.MaxJobs)
-		}
-	}
-	return rows >= limit*7/10
-}
-
 // passed returns the offset below which keep_unfinished certainly does not stop retention.
 func (t *topic) passed() uint64 {
 	if len(t.queues) == 0 {
@@ -338,7 +301,9 @@ func (m *model) mustDelete(t *topic, r *item) deadlines {
 	if t.transaction != nil { // its batch may be the one that retention or compaction waits for
 		return due
 	}
-	isPassed := !v.KeepUnfinished || t.lastOfBatch(r) < t.passed() && !t.awaitsLag(r)
+	keeps := m.keepsUnfinished(t, t.config)
+	mayPin := keeps || m.sparesJobs() && len(t.queues) > 0
+	isPassed := (!keeps || t.lastOfBatch(r) < t.passed()) && !(mayPin && t.awaitsLag(r))
 	if isPassed && !t.mayKeepStart() {
 		// "A record may outlive its age by about 3% or a few seconds."
 		// A restored one goes "within one more age if the log has younger records before" it.
@@ -348,7 +313,7 @@ func (m *model) mustDelete(t *topic, r *item) deadlines {
 		if v.RetainSize > 0 && v.Keys != record.KeysNewest && t.minBytes(r) > v.RetainSize {
 			due[topicSize] = shortWhile
 		}
-		if size := int64(v.cluster.Size); !isExempt(t.config) && size > 0 && m.minBytesAfter(t, r) > size {
+		if size := int64(v.cluster.Size); !isExempt(t.config) && size > 0 && t.jobBytes(t.next()) == 0 && m.minBytesAfter(t, r) > size {
 			due[clusterSize] = shortWhile
 		}
 	}

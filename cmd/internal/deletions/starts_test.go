@@ -2,10 +2,9 @@ package deletions
 
 import (
 	"context"
-	"maps"
-	"slices"
 	"time"
 
+	"github.com/logd-io/logd/internal/replica/state/entry"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 )
 
@@ -22,6 +21,9 @@ const (
 type reportedStart struct {
 	offset uint64
 	at     time.Time
+	format int // of the cluster at that time
+	// isNoted says that the cluster may know of a report for the topic. Only partition 0 has it.
+	isNoted bool
 
 	assumedAt time.Time // when a new leader may have assumed one
 }
@@ -30,6 +32,7 @@ type reportedStart struct {
 func (w *world) listStart(t *topic) {
 	var start uint64
 	began := time.Now()
+	w.topics[t.base()].start.isNoted = true
 	w.callKafka("ListOffsets", t.name, func(ctx context.Context, k nodev1.KafkaClient) (*nodev1.KafkaError, error) {
 		res, err := k.ListOffsets(ctx, &nodev1.ListOffsetsRequest{
 			Topics:     [][]byte{[]byte(t.base())},
@@ -50,12 +53,14 @@ func (w *world) listStart(t *topic) {
 		}
 		t.start.offset = start
 		t.start.at = began
+		t.start.format = w.format
 	})
 }
 
-// isPromised reports whether retention must spare a record. A new leader does not know what its predecessor has reported.
+// isPromised reports whether retention must spare a record, also after an election. Format 6 knows nothing of earlier reports.
 func (m *model) isPromised(t *topic, r *item) bool {
-	return r.offset >= t.start.offset && time.Since(t.start.at) < startKept && m.electedAt.Before(t.start.at) && len(m.leaders) == 1
+	isKnown := t.start.format == m.format || m.electedAt.Before(t.start.at) && len(m.leaders) == 1
+	return r.offset >= t.start.offset && time.Since(t.start.at) < startKept && isKnown
 }
 
 // mayKeepStart reports whether retention may be waiting for a reader.
@@ -63,13 +68,9 @@ func (t *topic) mayKeepStart() bool {
 	return time.Since(t.start.at) < maxStartKept || time.Since(t.start.assumedAt) < maxStartKept
 }
 
-// noteAssumedStart follows: a new leader assumes a report for each partition that Kafka's clients use.
+// noteAssumedStart follows: a new leader assumes a report for each partition of a topic that has ever had one.
 func (m *model) noteAssumedStart(t *topic) {
-	if time.Since(m.electedAt) > shortWhile {
-		return
-	}
-	isOfGroup := func(cursor string) bool { return m.groups[cursor] != nil }
-	if len(m.topics[t.base()].given) > 0 || slices.ContainsFunc(slices.Collect(maps.Keys(t.cursors)), isOfGroup) {
+	if time.Since(m.electedAt) <= shortWhile && (m.format < entry.Format6 || m.topics[t.base()].start.isNoted) {
 		t.start.assumedAt = time.Now()
 	}
 }
@@ -85,6 +86,9 @@ func replayedTopic(w *world, t *topic, detour func() bool) {
 	}
 	produce()
 	w.listStart(t)
+	if len(w.voters) > 1 {
+		w.elect()
+	}
 	produce()
 	if oldest := t.firstFrom(0); oldest != nil {
 		w.countIf("spared reported start", t.minBytes(oldest) > t.config.RetainSize)

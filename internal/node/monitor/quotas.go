@@ -15,7 +15,7 @@ const jobsKind = "jobs"
 
 // scheduling returns the rows that stand in the way of scheduled jobs, and the number at which jobs.Quota.CanWait fails.
 func scheduling(u catalog.JobUsage) (used, limit uint32) {
-	return uint32(u.Rows - u.Dead), uint32(u.Limit - u.Limit/5)
+	return uint32(u.Rows), uint32(u.Limit - u.Limit/5)
 }
 
 // checkQuotas calls check for each limit on topics, cursors, queues and jobs that is in force.

@@ -214,16 +214,3 @@ func (k *keeper) yield(ctx context.Context, b basis, bytes uint64, now clock.Tim
 		return nil
 	})
 }
-
-// HoldingQueues returns the queues whose jobs the cluster's limits spare from format 6 on. It works in any format.
-func (e *Enforcer) HoldingQueues() (names []record.Consumer) {
-	if e.Limits() == (Limits{}) {
-		return nil
-	}
-	for q := range e.cfg.Catalog.Consumers.From(record.Consumer{Queue: true}) {
-		if t, err := e.cfg.Catalog.Find(q.Topic); err == nil && !t.Config.HasOwnRetention() {
-			names = append(names, q.Consumer)
-		}
-	}
-	return names
-}

@@ -1,11 +1,15 @@
 package retention
 
-import "github.com/logd-io/logd/internal/replica/state/entry"
+import (
+	"github.com/logd-io/logd/internal/replica/state/entry"
+	"github.com/logd-io/logd/internal/replica/store/catalog"
+	"github.com/logd-io/logd/internal/wire/record"
+)
 
 // beginTerm prepares the first deletion of a term. Each loop calls it before each round.
 //
 // Reports of starts live in the leader's memory, so a new leader does not know those of the last one. It treats the start of
-// every partition as just reported, unless no Kafka client has ever asked for one.
+// every partition as just reported, unless no Kafka client has ever asked for a start in its topic.
 func (l leader) beginTerm(term uint64) {
 	l.termMu.Lock()
 	defer l.termMu.Unlock()
@@ -16,11 +20,8 @@ func (l leader) beginTerm(term uint64) {
 	l.starts.forgetDecisions()
 	l.starts.divide(l.spareBytes())
 	c := l.cfg.Catalog
-	if c.Format() >= entry.Format6 && !c.HasReportedStarts() { // older formats do not tell
-		return
-	}
 	for t, err := range c.All() {
-		if err != nil || !t.HasRecords() {
+		if err != nil || !t.HasRecords() || !mayHaveReaders(c, &t) {
 			continue
 		}
 		// Skip a partition whose first record was appended in this term. It was empty before, so no earlier leader can
@@ -29,6 +30,12 @@ func (l leader) beginTerm(term uint64) {
 			_, _ = l.ReportStart(t.ID) // a topic that was deleted meanwhile has no start
 		}
 	}
+}
+
+// mayHaveReaders reports whether an earlier leader may have reported the start of t. Format 5 does not tell.
+func mayHaveReaders(c *catalog.Catalog, t *catalog.Topic) bool {
+	first, _ := c.Find(record.BaseTopic(t.Name)) // a topic that was deleted meanwhile has none
+	return c.Format() < entry.Format6 || first.HasReportedStart
 }
 
 // noteFollowing notes that this node does not lead now.

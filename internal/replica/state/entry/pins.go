@@ -24,7 +24,7 @@ const (
 	ClearFull                    // it accepts them again
 	BeginFill                    // an import or a mirror appends pinned records and holes up to To.Offset, and then restores the queues
 	EndFill                      // it has done so; from now on only jobs pin records
-	NoteStart                    // from format 6 on: a Kafka client has asked where some partition begins. It names no topic
+	NoteStart                    // from format 6 on: a Kafka client has asked where a partition begins. It names partition 0
 )
 
 // Boundary lies between two records of a topic. The leader looks it up, since the state machine reads no index.
@@ -65,7 +65,7 @@ func (k *Keep) String() string {
 	case BeginFill:
 		return fmt.Sprintf("begin to fill topic %s with pinned records below offset %d", k.Topic, k.To.Offset)
 	case NoteStart:
-		return "note that Kafka's clients ask where partitions begin"
+		return "note that Kafka's clients ask for the start of topic " + k.Topic
 	case EndFill:
 		return "end the fill of topic " + k.Topic
 	default:

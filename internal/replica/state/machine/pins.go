@@ -108,10 +108,6 @@ func (m *Machine) pinsAt(t *Topic, floor entry.Boundary) (_ Pins, ok bool) {
 // keep returns the verdict on k, and carries it out.
 func (m *Machine) keep(k *entry.Keep, result *Result) Verdict {
 	s := m.topics
-	if k.Op == entry.NoteStart {
-		s.HasReportedStarts = true
-		return Accepted
-	}
 	t := s.byName(k.Topic)
 	restsOnConfig := k.Op == entry.RaiseFloor || k.Op == entry.SetFull
 	switch {
@@ -127,6 +123,8 @@ func (m *Machine) keep(k *entry.Keep, result *Result) Verdict {
 		return m.raiseOverJobs(t, k.From, k.To, k.Checked, result)
 	case entry.BeginFill:
 		return m.beginFill(t, k.From, k.To.Offset)
+	case entry.NoteStart:
+		t.HasReportedStart = true
 	case entry.EndFill:
 		m.endFill(t)
 	default:

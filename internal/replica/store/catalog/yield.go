@@ -22,10 +22,3 @@ func (cs *Consumers) IsAbandoned(q *machine.Consumer, now clock.Time) bool {
 	lag, err := cs.Lag(q, now.Now)
 	return err == nil && lag.Age >= abandonedAfter
 }
-
-// HasReportedStarts reports whether a Kafka client has ever asked this cluster where a partition begins.
-func (c *Catalog) HasReportedStarts() bool {
-	c.mu.RLock()
-	defer c.mu.RUnlock()
-	return c.summary.HasReportedStarts
-}

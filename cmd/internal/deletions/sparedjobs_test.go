@@ -1,0 +1,161 @@
+package deletions
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/internal/replica/state/entry"
+	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/wire/record"
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
+	"github.com/logd-io/logd/pkg/client"
+)
+
+// This file has the rule of "Keep unfinished jobs" in docs/guides/queues.md: only a topic's own limits delete its jobs. Each job
+// finishes, dies, is ended by a call or by those limits, or is reported by JOBS_LOST.
+
+// jobYielded needs a week without workers, which only TestAnAbandonedQueueYields has for certain.
+const jobYielded cause = "the yielding of an abandoned queue"
+
+// sparesJobs reports whether jobs keep their records without keep_unfinished.
+func (m *model) sparesJobs() bool { return m.format >= entry.Format6 }
+
+// keepsUnfinished reports whether retention by these settings deletes only finished jobs.
+func (m *model) keepsUnfinished(t *topic, c record.TopicConfig) bool {
+	return c.KeepUnfinished || m.sparesJobs() && len(t.queues) > 0 && !isExempt(c)
+}
+
+// mayLose returns why retention may end a job, pinned or not.
+func (m *model) mayLose(t *topic, q *queue, j *job) []cause {
+	isNew := j.state == logv1.JobState_JOB_STATE_UNSPECIFIED
+	if isNew && len(j.record.allowed) > 0 { // the record may have gone just before the queue came
+		return []cause{jobLost}
+	}
+	return m.agreedCauses(t, func(v view) []cause {
+		if m.mayYield(t, q, j, v) {
+			return []cause{jobYielded}
+		}
+		oldest := j.record
+		if !oldest.isReadable() { // pinned jobs go when the size takes the next record
+			oldest = t.firstFrom(0)
+		}
+		if m.keepsUnfinished(t, v.TopicConfig) || oldest == nil {
+			return nil
+		}
+		isSparedByAge := m.sparesJobs() && (j.isDead() || oldest != j.record)
+		for _, c := range m.mayExpire(t, oldest, v) {
+			if c == topicSize || !isSparedByAge {
+				return []cause{jobLost}
+			}
+		}
+		return nil
+	})
+}
+
+// mayYield follows: a queue yields "if no worker has taken a job for seven days", and only under the cluster's size.
+func (m *model) mayYield(t *topic, q *queue, j *job, v view) bool {
+	isSpared := j.state == logv1.JobState_JOB_STATE_LEASED || j.state == logv1.JobState_JOB_STATE_SCHEDULED && j.dueAt.After(time.Now())
+	isAbandoned := m.longestStop >= week-time.Hour && !q.config.Paused
+	return m.sparesJobs() && isAbandoned && !isSpared && !isExempt(t.config) && v.cluster.Size > 0
+}
+
+// sizeBesideJobs returns a lower bound of what the cluster's size leaves to other records: "Jobs count first, but other records
+// keep half of it."
+func (m *model) sizeBesideJobs(size int64) int64 {
+	rest := size
+	for _, t := range m.topics {
+		if !isExempt(t.config) && m.keepsUnfinished(t, t.config) {
+			rest -= t.heldBytes()
+		}
+	}
+	return max(rest, size/2)
+}
+
+// jobsUnderTheCluster lets the cluster's size, and then its age, reach jobs in every state.
+func jobsUnderTheCluster(w *world, t *topic, detour func() bool) {
+	w.shareSmallCluster()
+	q := w.newQueue(t, nil, 3)
+	w.produce(t, smallCluster/5, 24*time.Hour, "")
+	for range 2 {
+		w.produce(t, smallCluster/5, 0, "")
+	}
+	w.work(t, q, giveUp, ack, abandon, ack)
+	w.fillPartitions("busy")
+	if detour() {
+		return
+	}
+	w.reload(w.byRole(), change{"Retain.Age": time.Minute})
+	w.sleep(45 * time.Second)
+	w.countIf("spared by the cluster's limits", t.lowest > 0 && len(q.jobs) == 4)
+	w.setTopic(t, change{"RetainSize": 1 << 20})
+	w.sleep(4 * time.Second)
+}
+
+// jobsUnderTheirAge lets a topic's own age reach a dead job and a ready one.
+func jobsUnderTheirAge(w *world, t *topic, detour func() bool) {
+	w.setTopic(t, change{"RetainAge": 10 * time.Second})
+	q := w.newQueue(t, nil, 2)
+	w.work(t, q, giveUp)
+	w.sleep(14 * time.Second)
+	w.countIf("spared dead job", t.lowest == 2 && len(q.jobs) == 1)
+	if !detour() {
+		w.redrive(t, q)
+		w.work(t, q, ack)
+	}
+}
+
+func withOneTopic(t *testing.T, test func(*world, *topic)) map[string]int {
+	counts := map[string]int{}
+	testutil.Bubble(t, func(t *testing.T) {
+		w := newWorld(t, 1, 1, entry.NewestFormat, counts)
+		w.reload(w.byRole(), change{"Retain.TrustClock": true})
+		w.createTopic(topicNames[0], nil)
+		test(w, w.topics[topicNames[0]])
+	})
+	return counts
+}
+
+func TestOnlyATopicsOwnLimitsDeleteItsJobs(t *testing.T) {
+	never := func() bool { return false }
+	require.NotZero(t, withOneTopic(t, func(w *world, t *topic) { jobsUnderTheCluster(w, t, never) })["spared by the cluster's limits"])
+	require.NotZero(t, withOneTopic(t, func(w *world, t *topic) { jobsUnderTheirAge(w, t, never) })["spared dead job"])
+}
+
+func TestAnAbandonedQueueYields(t *testing.T) {
+	withOneTopic(t, func(w *world, t *topic) {
+		w.shareSmallCluster()
+		q := w.newQueue(t, nil, 0)
+		w.produce(t, 500, 30*24*time.Hour, "")
+		produce := func() {
+			w.produce(t, smallCluster/3, 0, "")
+			w.sleep(2 * time.Second)
+		}
+		for i := 0; !w.isRefused; i++ {
+			require.Less(w.t, i, 8, "the jobs of a queue with workers fill the topic")
+			produce()
+		}
+		accepted := len(q.jobs)
+		w.stopFor(week + time.Hour)
+		w.sleep(shortWhile)
+		for range 3 {
+			produce()
+			require.False(w.t, w.isRefused)
+			accepted++
+		}
+		w.callQueue("receive", t, q.name, "", func(ctx context.Context, cq *client.Queue) error {
+			_, err := cq.Receive(ctx, client.ReceiveOptions{})
+			info, _ := apierr.From(err)
+			if lost, _ := errors.AsType[apierr.JobsLost](info.Err()); int(lost.Jobs) != accepted-len(q.jobs) || lost.Jobs == 0 {
+				w.violation("loss not reported", "%d of %d jobs are left, and a receive got: %v", len(q.jobs), accepted, err)
+			}
+			return err
+		}, func() {})
+		w.work(t, q, ack)
+		require.False(w.t, w.isRefused)
+	})
+}
