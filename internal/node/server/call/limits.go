@@ -102,6 +102,7 @@ func (e Errors) explainFull(topic string) string {
 
 func (e Errors) explainMax(k catalog.Kind) string {
 	q := e.Catalog.Quotas()[k]
+	q.Largest = "one principal" // only the node's log and status name another team's
 	return fmt.Sprintf("the cluster has as many %s as %[1]s.max allows (%d), and %s; raise that setting, or delete unused ones with all they hold", k, q.Max, q.LargestUser())
 }
 
