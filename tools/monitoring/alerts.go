@@ -237,11 +237,11 @@ func nodeAlerts() []Rule {
 				` or max by (`+by+`) (logd_topics_fullest_share_ratio) >= 0.8`,
 			"The topics, cursors and queues of {{ $labels.job }} are at {{ $value | humanizePercentage }} of a limit.",
 			"The leader's admin page names the limit and its largest user. At the limit, creating one fails with TOPIC_LIMIT or CONSUMER_LIMIT. Existing ones keep working."),
-		// Dead jobs make way. Scheduling stops at 80 % of the limit, and the alert fires at 80 % of that.
+		// Scheduling stops at 80 % of the limit, and the alert fires at 80 % of that.
 		alert(warning, "LogdJobsNearLimit", "5m",
 			`max by (`+by+`) (logd_quota_used{kind="jobs"}`+
 				` / on (`+by+`, instance) logd_quota_limit{kind="jobs"}) >= 0.64`,
-			"The unfinished jobs of {{ $labels.job }} take {{ $value | humanizePercentage }} of queues.max_jobs.",
+			"The tracked jobs of {{ $labels.job }} take {{ $value | humanizePercentage }} of queues.max_jobs.",
 			"The admin page names the largest queue. At 80 %, scheduling fails, and at 85 % a busy key holds up its queue. From 90 % on, queues stop taking new jobs."),
 		// The threshold is the lowest request_ids.age, so only evictions fire the alert.
 		alert(warning, "LogdRequestIDWindowShort", "5m",
