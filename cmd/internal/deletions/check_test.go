@@ -312,7 +312,7 @@ func (w *world) checkJob(t *topic, q *queue, j *job, got *logv1.Job) {
 	case r.isReadable() || j.ordered != "":
 	case r.offset >= t.lowest:
 		j.order(jobKeyDeleted)
-	case !t.config.KeepUnfinished:
+	case !t.config.KeepUnfinished && !w.sparesJobs():
 		j.order(jobLost)
 	case r.deletedBy != nil:
 		j.allow(pinKeyDeleted)

@@ -228,7 +228,7 @@ func (t *topic) configure(c record.TopicConfig) {
 			r.note("the topic now has %v", c)
 		}
 	}
-	if !c.KeepUnfinished {
+	if t.config.KeepUnfinished && !c.KeepUnfinished && c.RetainSize > 0 {
 		t.dropJobs(keepSwitchedOff, func(j *job) bool { return !j.record.isReadable() })
 	}
 	if !t.config.AppendOnly {

@@ -181,7 +181,6 @@ func (s *topics) fields(c *row.Codec) {
 	row.Int(c, 12, &s.erased.forgottenUntil)
 	row.Int(c, 40, &s.Jumps)
 	c.Bool(41, &s.owesJump)
-	c.Bool(17, &s.HasReportedStarts)
 }
 
 func (l *Link) fields(c *row.Codec) {

@@ -74,8 +74,6 @@ type Summary struct {
 	JobRows    int
 	Outcomes   Outcomes
 	Jumps      uint64 // how often all topics have jumped; see entry.Jump
-	// HasReportedStarts says that a Kafka client has asked where a partition begins. It is false before format 6.
-	HasReportedStarts bool
 }
 
 // deletion remembers a deleted name.

@@ -50,7 +50,7 @@ const (
 	TooManyJobs // Limits.Jobs permits no further row of this kind
 
 	TooManyErasures // manifest.MaxErasures is reached
-	TopicFull       // unfinished jobs fill the topic's retain_size
+	TopicFull       // the topic's jobs take too much space
 
 	NoKeys         // the part needs a topic with keys
 	KeyConflict    // the condition on its key does not hold
