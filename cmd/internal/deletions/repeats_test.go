@@ -85,9 +85,8 @@ func (w *world) isAppended(t *topic, j *logv1.NewJob, got *logv1.AddJobResult) b
 
 // letter is what a redrive must know of a dead letter.
 type letter struct {
-	queue     string
-	original  *item
-	settledIn *queue
+	queue    string
+	original *item
 }
 
 // reopen gives a job all its attempts again.
