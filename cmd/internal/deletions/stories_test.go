@@ -16,7 +16,7 @@ var stories = []func(w *world, t *topic, detour func() bool){
 	auditTrail, periodicJobs, redrivenLetters, overlappingBatches, formatSwitch,
 	changingPolicy, laggingCompaction, disputedLag, growingTopic, movedKeys, cutKeys, splitMajority, busyNeighbour,
 	groupCleanup, uniqueJobs, forgottenJobs, returningJobs, replayedTopic, lateCompaction, changingCompression, waitingTransactions,
-	undoneDeletion, crowdedRestore, sharedKeys,
+	jobsUnderTheCluster, jobsUnderTheirAge, undoneDeletion, crowdedRestore, sharedKeys,
 }
 
 // tell runs a story on a new topic, and then random steps.

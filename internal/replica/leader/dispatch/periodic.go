@@ -19,7 +19,7 @@ import (
 // maxTicksInFlight leaves the batcher's queue to producers when thousands of queues tick at midnight.
 const maxTicksInFlight = 256
 
-var errTopicFull = errors.New("unfinished jobs fill the topic's retain_size; add workers, raise the size, or purge jobs")
+var errTopicFull = errors.New("the topic is full of unfinished or dead jobs; add workers, raise the size, or purge jobs")
 
 // parseSchedule returns a queue's schedule, which is zero without an expression. The error is a *record.InvalidError.
 func parseSchedule(c *record.QueueConfig) (s cron.Schedule, _ error) {
