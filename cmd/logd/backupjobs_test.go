@@ -87,7 +87,7 @@ func TestABackupKeepsJobsInEveryState(t *testing.T) {
 
 	for _, file := range []string{all, one} {
 		require.NoError(t, os.RemoveAll(dir))
-		sh.ok("inspect import -name node1 -i", file, dir)
+		sh.ok("inspect import -no-gap -name node1 -i", file, dir)
 		sh.ok("inspect verify", dir)
 		requireSameExport()
 		require.NoError(t, node.Revive())
@@ -159,11 +159,11 @@ func TestABackupKeepsPinnedRecords(t *testing.T) {
 	}
 	require.NoError(t, os.RemoveAll(filepath.Join(dir, "raft", "packs")))
 	require.Contains(t, sh.ok("recover -dry-run", dir), `This node lacks the records [1, 6) of topic "t"`)
-	sh.ok("recover -yes -accept-damage", dir)
+	sh.ok("recover -no-gap -yes -accept-damage", dir)
 	requireJobs("6g ")
 	for file, want := range map[string]string{onlyPins: "1b 2c 4e ", filepath.Join(files, "inspect export -uncommitted"): "1b 2c 4e 6g "} {
 		require.NoError(t, os.RemoveAll(dir))
-		sh.ok("inspect import -name node1 -i", file, dir)
+		sh.ok("inspect import -no-gap -name node1 -i", file, dir)
 		requireJobs(want)
 	}
 }

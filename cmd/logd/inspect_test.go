@@ -345,7 +345,7 @@ func TestRecoverRebuildsOnlyAfterConfirmation(t *testing.T) {
 	require.Equal(t, before, readFiles(t, dataDir))
 
 	got = logd(t, id+"\n", "recover", dataDir)
-	require.Regexp(t, `(?s)Stop Kafka's consumers first.*to continue.*First stop Kafka's consumers.*Start the node`, got.stdout)
+	require.Regexp(t, `(?s)to continue.*Next offsets: at least \d{15} .*Start the node`, got.stdout)
 	require.Equal(t, 0, got.code, got.stderr)
 	require.Contains(t, got.stdout, "has the most")
 	require.Contains(t, got.stdout, "==> Recovered")

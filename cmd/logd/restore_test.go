@@ -66,7 +66,7 @@ func TestRestoreAndRecoverWithABucket(t *testing.T) {
 	require.Contains(t, sh.exitsWith(1, "restore -take-over -from s3://logd/p", dir).stderr, "is not empty")
 	require.Contains(t, sh.exitsWith(1, "restore -skip-if-restored -take-over -from s3://logd/p", dir).stderr, "is not empty")
 	require.NoError(t, os.RemoveAll(dir))
-	require.Regexp(t, `(?s)must be stopped.*First stop Kafka's consumers.*Start logd serve`, sh.exitsWith(0, "restore -take-over -from s3://logd/p", dir).stderr)
+	require.Regexp(t, `(?s)must be stopped.*Start logd serve`, sh.exitsWith(0, "restore -take-over -from s3://logd/p", dir).stderr)
 	require.Contains(t, sh.exitsWith(1, "recover -yes -accept-damage", dir).stderr, "-take-over")
 	require.Contains(t, sh.exitsWith(1, "recover -yes -without-bucket", dir).stderr, "-accept-damage")
 	for range 2 {
@@ -106,7 +106,7 @@ func stoppedServersBucket(t *testing.T) (*s3test.Server, shell) {
 func TestASingleServerSavesItsLastChangesWhenItStops(t *testing.T) {
 	_, sh := stoppedServersBucket(t)
 	dir := t.TempDir()
-	sh.ok("restore -take-over -from s3://logd/p", dir)
+	sh.ok("restore -no-gap -take-over -from s3://logd/p", dir)
 	require.Regexp(t, `farewell +\d+ +0 +1 `, sh.ok("inspect list", dir))
 }
 

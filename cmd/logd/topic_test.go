@@ -264,7 +264,7 @@ func TestBackupOfTopicsSurvivesARestartAndIsRestored(t *testing.T) {
 	require.Equal(t, offline[:len(offline)-1], online)
 
 	require.NoError(t, os.RemoveAll(dir))
-	user.ok("inspect import -name node1 -i", saved, dir)
+	user.ok("inspect import -no-gap -name node1 -i", saved, dir)
 	user.ok("inspect verify", dir)
 	require.NoError(t, node.Revive())
 	_, err = c.WaitLeader(t.Context())

@@ -2,7 +2,7 @@
 // numbered records on a majority of nodes.
 //
 // Invariant: every node applies the same entries in the same order, and so gives every accepted batch the
-// same offsets, without holes. A batch is acknowledged only after it is durable on a majority. If its producer
+// same offsets, each only once. A batch is acknowledged only after it is durable on a majority. If its producer
 // retries it within the window, the response has the original offsets. DESIGN.md numbers the invariants and
 // describes the effect of each fault.
 //

@@ -28,12 +28,20 @@ type ForcedVote = election.Forced
 type ForceVoteError = election.ForceError
 
 // ForceVote ends the wait that WithheldVote reports, and gives up the entries that only the silent voters have.
-func (r *Replica) ForceVote(ctx context.Context) (ForcedVote, error) {
+// The topics leave a gap in their place.
+func (r *Replica) ForceVote(ctx context.Context) (ForcedVote, error) { return r.forceVote(ctx, true) }
+
+// ForceVoteWithoutLoss leaves no gap. Only a simulation can know that the silent voters have no further entry.
+func (r *Replica) ForceVoteWithoutLoss(ctx context.Context) (ForcedVote, error) {
+	return r.forceVote(ctx, false)
+}
+
+func (r *Replica) forceVote(ctx context.Context, mayLose bool) (ForcedVote, error) {
 	e := r.engine.Load()
 	if e == nil {
 		return ForcedVote{}, &ForceVoteError{Why: "it does not run Raft; its /readyz says why"}
 	}
-	return r.votes.Force(ctx, e.electionCluster())
+	return r.votes.Force(ctx, e.electionCluster(), mayLose)
 }
 
 func (e *engine) electionCluster() election.Cluster {

@@ -15,6 +15,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/store/datadir"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/memfs"
+	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
@@ -194,7 +195,7 @@ func TestForceVoteGivesUpTheRecordsOfASilentVoter(t *testing.T) {
 		forced, err := restored.r.ForceVote(t.Context())
 		require.NoError(t, err)
 		require.Equal(t, replica.ForcedVote{Silent: []string{complete.id}, LastIndex: last}, forced)
-		require.EqualValues(t, 40, c.produce([16]byte{2}, 0, "after").FirstOffset)
+		require.GreaterOrEqual(t, uint64(c.produce([16]byte{2}, 0, "after").FirstOffset), uint64(record.JumpTarget(time.Time{})), "beyond the lost records")
 		_, err = restored.r.ForceVote(t.Context())
 		require.ErrorContains(t, err, "has a leader")
 		c.close()
@@ -267,7 +268,7 @@ func TestForceVoteGivesUpAFrontierThatNoSurvivorReaches(t *testing.T) {
 				restored.start()
 				lagging.start()
 			}
-			require.EqualValues(t, 10, c.produce([16]byte{2}, 0, "after").FirstOffset)
+			require.GreaterOrEqual(t, uint64(c.produce([16]byte{2}, 0, "after").FirstOffset), uint64(record.JumpTarget(time.Time{})), "beyond the lost records")
 			c.close()
 		})
 	}

@@ -140,7 +140,7 @@ func (s bucketScenario) restore(old *world, want *contents, from, to string, fla
 
 	w := s.prepare(t, to, 1)
 	first := w.Nodes[0]
-	t.Log(w.logd(slices.Concat([]string{"restore", "-config", first.Config, "-name", first.Name, "-from", s.URL(from)}, flags, []string{first.DataDir})...))
+	t.Log(w.logd(slices.Concat([]string{"restore", "-no-gap", "-config", first.Config, "-name", first.Name, "-from", s.URL(from)}, flags, []string{first.DataDir})...))
 	w.up()
 	require.Equal(t, state, w.describeState())
 	want.requireRecords(w, first)

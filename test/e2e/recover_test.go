@@ -44,7 +44,7 @@ func TestRecoverAfterTheMajorityIsLost(t *testing.T) {
 	require.NoError(t, w.proxy.Kill())
 
 	require.Contains(t, w.logd("inspect", "list", survivor.DataDir), before)
-	require.Contains(t, w.logd("recover", "-yes", survivor.DataDir), "==> Recovered: "+before)
+	require.Contains(t, w.logd("recover", "-no-gap", "-yes", survivor.DataDir), "==> Recovered: "+before)
 	require.NoError(t, survivor.Start())
 	require.NoError(t, w.NodeReady(w.ctx, survivor))
 	next := uint64(len(want))
@@ -75,7 +75,7 @@ func TestRecoverAfterTheMajorityIsLost(t *testing.T) {
 }
 
 // A backup taken under load has every record that was acknowledged before it. It matches the disk of a stopped
-// node bit for bit, and can begin a new cluster with the same offsets.
+// node bit for bit, and can begin a new cluster in which its records have the same offsets.
 func TestBackupAndRestore(t *testing.T) {
 	t.Parallel()
 	w := start(t)
@@ -114,7 +114,7 @@ func TestBackupAndRestore(t *testing.T) {
 	}
 	off, err := produce(w.ctx, w.naive(), "after the restore")
 	require.NoError(t, err)
-	require.Equal(t, next, off)
+	require.Greater(t, off, uint64(len(want)), "no offset is given twice")
 }
 
 // exportedBatches returns the batches of an export file, which must be complete.

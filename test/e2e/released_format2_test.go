@@ -89,7 +89,7 @@ func TestReleasedFormat2(t *testing.T) {
 		t.Parallel()
 		w, backup := prepare(t, nil, func(o *harness.Options) { o.Nodes = 1 }), filepath.Join(dir, "backup.logd")
 		w.logd("inspect", "verify", backup)
-		w.logd("inspect", "import", "-i", backup, "-name", w.Nodes[0].Name, w.Nodes[0].DataDir)
+		w.logd("inspect", "import", "-no-gap", "-i", backup, "-name", w.Nodes[0].Name, w.Nodes[0].DataDir)
 		c := w.startWithClient()
 		for name, token := range want.Tokens {
 			require.Equal(t, apierr.ReasonCursorMoved, apierr.ReasonOf(c.Topic("orders").Cursor(name).Commit(w.ctx, token)))

@@ -30,7 +30,7 @@ func TestReleasedNullValues(t *testing.T) {
 	oneNode := func(o *harness.Options) { o.Nodes = 1 }
 	importBackup := func(t *testing.T, backup string) *world {
 		w := prepare(t, nil, oneNode)
-		w.logd("inspect", "import", "-i", backup, "-name", w.Nodes[0].Name, w.Nodes[0].DataDir)
+		w.logd("inspect", "import", "-no-gap", "-i", backup, "-name", w.Nodes[0].Name, w.Nodes[0].DataDir)
 		w.up()
 		return w
 	}

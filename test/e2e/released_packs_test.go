@@ -96,7 +96,7 @@ func (s *sample) importBackup(w *world, dir string) {
 	n := w.Nodes[0]
 	backup := filepath.Join(dir, sampleBackup)
 	w.logd("inspect", "verify", backup)
-	w.logd("inspect", "import", "-i", backup, "-name", n.Name, n.DataDir)
+	w.logd("inspect", "import", "-no-gap", "-i", backup, "-name", n.Name, n.DataDir)
 	s.requireNewCluster(w)
 }
 
@@ -109,7 +109,7 @@ func (s *sample) restoreFromBucket(w *world, dir string) {
 func (w *world) restoreFrom(dir string) {
 	n := w.Nodes[0]
 	from := serveObjects(w.t, dir).Options(samplePrefix)
-	w.logd("restore", "-from", from.URL, "-from-endpoint", from.Endpoint, "-from-credentials-file", from.CredentialsFile, "-name", n.Name, n.DataDir)
+	w.logd("restore", "-no-gap", "-from", from.URL, "-from-endpoint", from.Endpoint, "-from-credentials-file", from.CredentialsFile, "-name", n.Name, n.DataDir)
 }
 
 // requireSameCluster uses the sample's request ids, tokens and receipts. The newest request ids count at any age.

@@ -234,7 +234,7 @@ func TestUpgradeLatestProgramsUseTheNewestFormat(t *testing.T) {
 	backup := filepath.Join(t.TempDir(), "backup")
 	require.Contains(t, w.admin(old, "backup", "-o", backup), fmt.Sprintf("the records [0, %d)", next))
 	restored := prepare(t, nil, func(o *harness.Options) { o.Nodes = 1 })
-	restored.logd("inspect", "import", "-i", backup, "-name", restored.Nodes[0].Name, restored.Nodes[0].DataDir)
+	restored.logd("inspect", "import", "-no-gap", "-i", backup, "-name", restored.Nodes[0].Name, restored.Nodes[0].DataDir)
 	restored.up()
 	w.requireCopyIn(restored)
 

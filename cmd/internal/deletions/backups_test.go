@@ -24,6 +24,8 @@ type savedTopic struct {
 	madeAt     time.Time
 	partitions []*topic // of the topic and of its dead letters; immutable
 
+	ends map[string]uint64 // by partition: the highest next offset since then, from format 6 on
+
 	// What was erased under that name since, as the operator must list it.
 	erasedKeys    []string
 	erasedRecords map[*item]bool // by their identities
@@ -53,6 +55,7 @@ func (w *world) backUp(t *topic) {
 		}
 		w.backups[t.base()] = &savedTopic{
 			name: t.base(), file: file.Bytes(), madeAt: began, partitions: cloneTopics(w.withLetters(t.base())), erasedRecords: map[*item]bool{},
+			ends: map[string]uint64{},
 		}
 	})
 }

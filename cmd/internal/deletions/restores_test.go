@@ -34,6 +34,7 @@ type restore struct {
 	listsErasures bool // false: -no-erasures
 	retainAge     *time.Duration
 	began         time.Time
+	jumpTo        record.Offset
 }
 
 func (r *restore) target() string { return cmp.Or(r.as, r.name) }
@@ -60,13 +61,14 @@ func (w *world) restore(r restore) {
 		return // a quota would leave the restore unfinished
 	}
 	r.began = time.Now()
+	r.jumpTo = w.jumpTarget(r.savedTopic)
 	dir := w.t.TempDir()
 	defer func() { require.NoError(w.t, os.RemoveAll(dir)) }()
 	source, err := export.NewReader(bytes.NewReader(r.file))
 	require.NoError(w.t, err)
 	o := topicrestore.Options{
 		Topic: r.name, As: r.as, Source: topicrestore.Source{Backup: source}, WorkDir: filepath.Join(dir, "work"), Replace: r.replaces, RetainAge: r.retainAge,
-		Approve: func(*topicrestore.Plan) error { return nil }, Listen: w.cluster.network.listen,
+		Approve: func(*topicrestore.Plan) error { return nil }, Listen: w.cluster.network.listen, JumpTo: r.jumpTo,
 	}
 	details := fmt.Sprintf("%s of %s as %s, replace %t, age %v", r.name, r.madeAt.UTC().Format(timeFormat), r.target(), r.replaces, *cmp.Or(r.retainAge, new(time.Duration)))
 	if r.listsErasures {
@@ -111,6 +113,7 @@ func (w *world) expectRefusal(r *restore, err error) error {
 	}{
 		{"records", "exists, and has had records", !r.replaces && slices.ContainsFunc(present, (*topic).hasHadRecords)},
 		{"a protection", "cannot be replaced", slices.ContainsFunc(present, w.mayResistRestore)},
+		{"a block", "would replace -retain-age", r.retainAge != nil && slices.ContainsFunc(present, w.mayBeDeclared)},
 		{"an erasure", "-no-erasures is refused", !r.listsErasures && !w.erasedAt[r.name].Before(r.madeAt)},
 		{"the cluster's size", "retention could delete their records", r.sharesClusterSize() && w.anyAccepts(w.voters, func(f *config.Node) bool { return f.Retain.Size > 0 })},
 	} {
@@ -125,9 +128,11 @@ func (w *world) expectRefusal(r *restore, err error) error {
 
 func (t *topic) hasHadRecords() bool { return t.next() > 0 }
 
-// mayResistRestore reports whether a topic is "protected, append-only, or declared in a topic block".
-func (w *world) mayResistRestore(t *topic) bool {
-	return t.config.AppendOnly || w.isProtected(t) || w.anyAccepts(w.voters, func(file *config.Node) bool {
+// mayResistRestore reports whether a topic is "protected or append-only".
+func (w *world) mayResistRestore(t *topic) bool { return t.config.AppendOnly || w.isProtected(t) }
+
+func (w *world) mayBeDeclared(t *topic) bool {
+	return w.anyAccepts(w.voters, func(file *config.Node) bool {
 		_, isDeclared := blockOf(file, t.name)
 		return isDeclared
 	})
@@ -191,9 +196,11 @@ func (w *world) noteRestore(r *restore) {
 		t.noteReturn(r)
 		t.noteFirstTrusted(seen[t.name])
 		if r.target() != r.name {
-			t.noteRenaming(seen[t.name])
+			t.noteRenaming()
 		}
+		from := t.next()
 		t.noteNewOffsets(r, seen[t.name])
+		w.checkGap(t, seen[t.name], from, r.ends[t.name])
 		w.topics[t.name] = t
 	}
 	// No erased record may return. So the model erases also after -no-erasures, which the command had to refuse.
@@ -211,7 +218,7 @@ func (t *topic) noteReturn(r *restore) {
 	}
 	t.changedAt = time.Now()
 	t.start = reportedStart{}
-	t.requests = nil // "A retry of a batch from before the restore appends it again."
+	t.requests = nil // the tests of topicrestore have the request ids that hold
 	for _, x := range t.records {
 		x.restoredAt = time.Now()
 		x.isPacked = false
@@ -240,30 +247,26 @@ func (t *topic) dropPlaceholders(q *queue, listed map[uint64]*logv1.Job) {
 	})
 }
 
-// noteRenaming follows: "With -as, queues lose their schedules." A record for one queue of the original becomes a job of each
-// queue that has yet to pass it.
-func (t *topic) noteRenaming(s *seenTopic) {
-	for _, x := range t.records {
-		x.isRenamed = true
-	}
+// noteRenaming follows: "With -as, queues lose their schedules."
+func (t *topic) noteRenaming() {
 	for _, q := range t.queues {
 		q.config = changed(q.config, change{"Cron": "", "CronZone": "", "SkipOverlap": false})
-		for _, x := range t.readable() {
-			if x.onlyQueue != "" && x.onlyQueue != q.name && q.jobs[x.offset] == nil && s.queues[q.name].jobs[x.offset] != nil {
-				q.add(x, true)
-			}
-		}
 	}
 }
 
-// noteNewOffsets is the only rule for the offsets after the backup's end: "New records get the offsets of the lost ones." So the
-// partition ends where it did, but for one tombstone of each listed key.
+// noteNewOffsets accepts what follows the backup's end: gaps, which checkGap judges, and one tombstone of each listed key.
 func (t *topic) noteNewOffsets(r *restore, s *seenTopic) {
 	listed := slices.Clone(r.erasedKeys)
+	hasJumped := len(listed) > 0 && r.target() == r.name && t.config.Keys != record.NoKeys // before its tombstones
 	for t.next() < s.Next {
 		got := s.records[t.next()]
-		if got == nil && len(listed) > 0 && t.isCompacted() { // a tombstone of a short age can go before the restore returns
+		mayBeTombstone := len(listed) > 0 && t.isCompacted() && (!hasJumped || t.next() >= uint64(r.jumpTo))
+		if got == nil && mayBeTombstone { // a tombstone of a short age can go before the restore returns
 			got = &logv1.Record{Key: []byte(listed[0]), Tombstone: true, AppendTime: r.began.UnixNano()}
+		}
+		if got == nil && r.jumpTo != 0 {
+			t.appendToGap()
+			continue
 		}
 		i := slices.Index(listed, string(got.GetKey()))
 		if i < 0 || !got.GetTombstone() {

@@ -39,13 +39,13 @@ func Warnings(s *offline.Salvage, original string) (all []string) {
 		add("Lost: the entries %d to %d%s. Without their commits and acks, records may be delivered again.", e.First, e.Last, timeText(e))
 	}
 	if s.IsEndUnknown {
-		add("The offset index ends there. After a power loss, they may have had further records, whose offsets will be used again.")
+		add("The offset index ends there. After a power loss, they may have had further records.")
 	}
 	for _, topic := range slices.Sorted(maps.Keys(s.Unproven)) {
 		add("Left out: %d later records for topic %q, which the offset index lacks. They may have been refused.", s.Unproven[topic], topic)
 	}
 	if len(s.Unproven) > 0 {
-		add("New records will get their offsets. To see them: logd inspect dump -records -entries %d- %s", s.UnprovenFrom, cli.ShellQuote(original))
+		add("To see them: logd inspect dump -records -entries %d- %s", s.UnprovenFrom, cli.ShellQuote(original))
 	}
 	for _, name := range s.Unnamed {
 		add("Lost: the name of a topic. It is called %q now.", name)

@@ -20,7 +20,8 @@ type Continuation struct {
 
 // checkFormat refuses a cluster that would give the offsets of lost records to new ones.
 func (j *job) checkFormat(d *description) error {
-	if j.JumpTo != 0 && d.GetFormat() < entry.Format6 {
+	isNewName := j.name() != j.Topic && len(d.GetTopics()) == 0
+	if j.JumpTo != 0 && !isNewName && d.GetFormat() < entry.Format6 {
 		return errors.New("nothing was changed: new records would reuse the offsets of lost ones, since gaps need format 6: run logd operator upgrade first")
 	}
 	return nil

@@ -66,10 +66,14 @@ func TestKafkasTopicReturnsWithItsSettingsAndWithoutOpenRecords(t *testing.T) {
 	txntest.New(t, s.Kafka(), "shop").Write(order("afterwards")).Commit()
 	member := s.kafka(kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"), kgo.FetchIsolationLevel(kgo.ReadUncommitted()))
 	require.Equal(t, []string{"committed", "afterwards"}, s.poll(member, 2))
-	s.requireRefused(file, Options{Replace: true}, `group "billing" of topic "orders" has members`)
-	s.mustRestore(file, Options{As: "orders-old"})
-	s.delete("orders")
-	s.requireRefused(file, Options{}, `group "billing" of topic "orders" has members`)
+
+	// The member keeps running, although it has read beyond the backup.
+	s.mustRestore(file, Options{Replace: true})
+	s.produce("orders", "new")
+	for isNew := false; !isNew; { // it may report the time without the topic, or begin again at its restored offset
+		require.NoError(t, s.ctx.Err())
+		member.PollFetches(s.ctx).EachRecord(func(r *kgo.Record) { isNew = isNew || string(r.Key) == "new" })
+	}
 }
 
 func TestKafkasClientsWaitForARestore(t *testing.T) {

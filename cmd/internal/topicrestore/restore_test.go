@@ -39,11 +39,11 @@ func TestRefusalsChangeNothing(t *testing.T) {
 	t.Parallel()
 	s := startSite(t, 1, func(n *config.Node) {
 		n.Topics.Protect = []string{"vault*"}
-		n.Declared = []config.Topic{{Name: "declared"}, {Name: "unused"}}
+		n.Declared = []config.Topic{{Name: "unused"}}
 	})
 	s.create("orders", client.TopicSettings{Partitions: new(uint32(2))})
 	s.create("audit", client.TopicSettings{AppendOnly: new(true)})
-	for _, topic := range []string{"orders", "audit", "vault", "declared"} {
+	for _, topic := range []string{"orders", "audit", "vault"} {
 		s.produce(topic, "ann", "bob")
 	}
 	file := s.backup()
@@ -51,7 +51,6 @@ func TestRefusalsChangeNothing(t *testing.T) {
 	s.requireRefused(file, Options{Topic: "typo"}, `no topic "typo"`)
 	s.requireRefused(file, Options{Topic: "audit", Replace: true}, "is append-only")
 	s.requireRefused(file, Options{Topic: "vault", Replace: true}, "is protected")
-	s.requireRefused(file, Options{Topic: "declared", Replace: true}, "has a topic block")
 	s.requireRefused(file, Options{Topic: "default", Replace: true}, "-as")
 	s.requireRefused(file, Options{Replace: true, Erasures: erasures(t, `{"offsets":"0"}`)}, `line 1: topic "orders" has several partitions`)
 	s.requireRefused(file, Options{Replace: true, WorkDir: filepath.Dir(file)}, "belongs to no restore")

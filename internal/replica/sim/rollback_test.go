@@ -153,7 +153,7 @@ func (w *world) startWithoutIntact(rng *rand.Rand, hosts []*simHost, restored *s
 	if n == nil || election.IsOlder(w.running(w.mostCompleteHost()).newestEntry(), w.o.lastCommitted()) {
 		return true
 	}
-	if _, err := n.r.ForceVote(context.Background()); err != nil {
+	if _, err := n.r.ForceVoteWithoutLoss(context.Background()); err != nil {
 		return true // the other nodes have elected a leader
 	}
 	w.o.logEvent(n.id, "is forced to vote")

@@ -235,7 +235,7 @@ func (e Errors) replacedQueueRefusal(refused *dispatch.RefusedError) error {
 	if view, _ := e.Catalog.Consumers.Find(refused.Consumer); view.Consumer == nil {
 		return nil
 	}
-	return apierr.QueueNotFound{Topic: refused.Topic, Queue: refused.Name}
+	return apierr.QueueNotFound{Topic: refused.Topic, Queue: refused.Name, IsReplaced: true}
 }
 
 // consumerRefusal translates a verdict about a cursor or a queue.

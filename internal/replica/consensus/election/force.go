@@ -31,8 +31,7 @@ func withheldReason(silent []string) string {
 
 // termMargin is how many terms Force skips. This node may have elected a leader in a term that only the silent voters
 // know, and that term must not get a second leader. Terms would take days of constant elections to rise this far.
-// The state machine knows a forced vote by this leap, and makes the topics jump.
-const termMargin = machine.ForcedTerms
+const termMargin = 1 << 20
 
 // Forced is the result of Force.
 type Forced struct {
@@ -46,8 +45,9 @@ type ForceError struct{ Why string }
 func (e *ForceError) Error() string { return "this node's vote was not forced: " + e.Why }
 
 // Force makes a node that withholds its vote accept the newest log among the nodes that respond now. Entries that only
-// the silent voters have are lost. It blocks for a few seconds.
-func (v *Votes) Force(ctx context.Context, c Cluster) (Forced, error) {
+// the silent voters have are lost. If there may be any, it skips so many terms that the state machine makes the topics jump.
+// It blocks for a few seconds.
+func (v *Votes) Force(ctx context.Context, c Cluster, mayLose bool) (Forced, error) {
 	q := &inquiry{v, c}
 	responses := q.askAll(ctx)
 	voters := q.newestVoters(responses)
@@ -73,6 +73,9 @@ func (v *Votes) Force(ctx context.Context, c Cluster) (Forced, error) {
 	// A silent voter may have won a term with this node's lost vote. That term must not get a second leader.
 	v.mu.Lock()
 	v.maybeVotedTerm += termMargin
+	if mayLose {
+		v.maybeVotedTerm += machine.ForcedTerms
+	}
 	v.mu.Unlock()
 	best := newestLogEnd(v.Newest(), responses)
 	v.Frontiers.Raise(v.self, best)

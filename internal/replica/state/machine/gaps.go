@@ -10,7 +10,7 @@ import (
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
-// This file keeps a partition from giving out an offset twice (I39). Wherever its history may have been cut, it leaves a gap.
+// This file keeps a partition from giving out an offset twice. Wherever its history may have been cut, it leaves a gap.
 
 // Gaps returns the offsets that t, which may be nil, has left out. They include those below its floor.
 func (t *Topic) Gaps() record.Gaps {
@@ -145,8 +145,8 @@ func (m *Machine) jumpAll(target record.Offset, result *Result) {
 	s.owesJump = false
 }
 
-// ForcedTerms is how many terms a forced vote skips. Elections would take days to rise half as far.
-const ForcedTerms = 1 << 20
+// ForcedTerms is how many terms a vote skips that was forced at a loss. Elections would take months to rise half as far.
+const ForcedTerms = 1 << 24
 
 // noteTerm precedes an entry of that term. Nothing but its term shows that a leader was elected by a forced vote, and may lack
 // acknowledged records.

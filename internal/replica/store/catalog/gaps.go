@@ -144,6 +144,3 @@ func (r *Reader) resumeInSuccessor(topics []Topic, first *Topic) error {
 	r.topicID, r.position, r.bookmark = b.topicID, b.position, *b
 	return nil
 }
-
-// chain returns the chain with the newest records of t.
-func (t *Topic) chain(v *View) commitlog.Chain { return t.chainBefore(v, len(t.Gaps())) }
