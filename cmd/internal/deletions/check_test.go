@@ -26,6 +26,7 @@ func (w *world) check() {
 		t.shown = seen[t.name].Name
 		w.checkSettings(t, seen[t.name])
 		w.checkPartitions(t)
+		w.noteGap(t, seen[t.name])
 		w.checkNewRecords(t, seen[t.name])
 		for _, r := range t.records {
 			r.step = cmp.Or(r.step, len(w.steps))

@@ -96,7 +96,6 @@ type item struct {
 
 	restoredAt time.Time // zero unless it was restored
 	cloneOf    *item     // nil unless it is in a backup, or was restored
-	isRenamed  bool      // it was restored under another name than the one in its headers
 
 	step int // orders the records of different partitions; 0 until the next check
 }
