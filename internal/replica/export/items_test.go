@@ -32,7 +32,7 @@ func randomQueue(r *rand.Rand, n record.Offset) (entry.Progress, *jobs.Table) {
 
 func writeQueue(t testing.TB, c Consumer, end record.Offset) []byte {
 	var b bytes.Buffer
-	x, err := NewWriter(&b, NewHeader(someCluster, []Topic{{"a", end, end, record.TopicConfig{RetainAge: time.Hour}, 2, 0, 0, 0, 0, "", 0, 0, 0, false, false, false, nil}, queueTopics[1]}, c))
+	x, err := NewWriter(&b, NewHeader(someCluster, []Topic{{Name: "a", First: end, Next: end, Config: record.TopicConfig{RetainAge: time.Hour}, ID: 2}, queueTopics[1]}, c))
 	require.NoError(t, err)
 	require.NoError(t, x.End())
 	return b.Bytes()
@@ -64,7 +64,7 @@ func TestAnExportHasEveryJobBelowItsEnd(t *testing.T) {
 			want := p
 			want.Next = min(p.Next, end)
 			require.Equal(t, []Consumer{NewConsumer(want, table)}, h.Consumers, "seed %d, end %d", seed, end)
-			require.Equal(t, Topic{"a", end, end, record.TopicConfig{RetainAge: time.Hour}, 2, 0, 0, 0, 0, "", 0, 0, 0, false, false, false, nil}, h.Topics[0])
+			require.Equal(t, Topic{Name: "a", First: end, Next: end, Config: record.TopicConfig{RetainAge: time.Hour}, ID: 2}, h.Topics[0])
 			first, _ := table.Unfinished(0, end)
 			require.Equal(t, first, h.Consumers[0].FirstOpen())
 		}
