@@ -108,10 +108,10 @@ func TestRestoredAndRebuiltClustersKeepConsumersAndRefuseOldTokens(t *testing.T)
 		queue  string // offset/attempt
 	}{{"", 4, "1/2 2/1 4/1"}, {"all", 3, "1/2 2/1 4/1"}, {"all", 3, "1/2 2/1 4/1"}, {"last", 4, "1/2 2/1 4/1"}, {"part", 2, "1/2 2/1 3/1"}} {
 		if step.file == "" {
-			user.ok("recover -yes", dir)
+			user.ok("recover -no-gap -yes", dir)
 		} else {
 			require.NoError(t, os.RemoveAll(dir))
-			user.ok("inspect import -name node1 -i", file(step.file), dir)
+			user.ok("inspect import -no-gap -name node1 -i", file(step.file), dir)
 		}
 		user.ok("inspect verify", dir)
 		require.NoError(t, node.Revive())

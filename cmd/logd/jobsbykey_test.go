@@ -50,7 +50,7 @@ func TestImportedPinsEndWithTheirKey(t *testing.T) {
 	s.ok("backup -o", file)
 	node.Stop()
 	require.NoError(t, os.RemoveAll(dir))
-	s.ok("inspect import -name node1 -i", file, dir)
+	s.ok("inspect import -no-gap -name node1 -i", file, dir)
 	require.NoError(t, node.Revive())
 	_, err := c.WaitLeader(t.Context())
 	require.NoError(t, err)

@@ -27,7 +27,7 @@ func onlyQueueOf(r *logv1.Record) string {
 }
 
 // isFor follows: the header "logd-only-queue: <topic>/<queue> makes other queues skip it". Those are the queues of that topic.
-func (r *item) isFor(q *queue) bool { return r.onlyQueue == "" || r.isRenamed || r.onlyQueue == q.name }
+func (r *item) isFor(q *queue) bool { return r.onlyQueue == "" || r.onlyQueue == q.name }
 
 // dropForeign takes the records for other queues out of a list: "Those count as its lag until a worker passes them."
 func (t *topic) dropForeign(q *queue, listed map[uint64]*logv1.Job) {
