@@ -30,8 +30,8 @@ func keyPutCommand() cli.Command {
 		Synopsis: "Append records to a key, optionally on a condition",
 		Args:     "<key> [<value>...]",
 		Long: `Appends each value as a record of the key, all or none, and prints the offset of the last.
-Without a value, all of standard input is one value, byte for byte. The command warns if the
-topic has no keys, since the cluster's retention may then delete the value.` + keyWriteHelp,
+Without a value, all of standard input is one value, byte for byte. The topic must exist. If it
+has no keys, the command warns, since retention treats the value like any record.` + keyWriteHelp,
 		Examples: `key put -topic prices apple 1.20
 key put -topic accounts -if-absent ann opened
 key put -topic accounts -if-offset 17 -request-id transfer-9 ann -- -50

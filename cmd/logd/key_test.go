@@ -23,6 +23,9 @@ func TestKeyCommands(t *testing.T) {
 	for topic, s := range map[string]shell{"proxy": user, "node": admin} {
 		key := func(code int, line string) result { t.Helper(); return s.exitsWith(code, "key "+line+" -topic", topic) }
 		key(1, "get a")
+		require.Contains(t, key(1, "put a lost").stderr, "logd topic create -keys history "+topic)
+		s.exitsWith(1, "topic describe", topic)
+		s.ok("topic create", topic)
 		require.Equal(t, "offset 0\n", key(0, "put a early").stdout)
 		require.Equal(t, "early\n", key(0, "get a").stdout)
 		require.Contains(t, key(1, "delete a").stderr, "logd topic set -keys history "+topic)

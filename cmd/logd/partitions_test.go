@@ -55,8 +55,9 @@ func TestPartitionsInCommands(t *testing.T) {
 	})
 	user.run("Kafka's names", func(t *testing.T, s shell) {
 		for _, name := range []string{"-dash", "__offsets", "...", strings.Repeat("x", record.MaxTopicName)} {
-			_, advice, _ := strings.Cut(s.exitsWith(0, "key put k v -topic", name).stderr, ": logd ")
+			_, advice, _ := strings.Cut(s.exitsWith(1, "key put k v -topic", name).stderr, ": run logd ")
 			s.ok(advice)
+			s.ok("key put k v -topic", name)
 			require.Equal(t, "v", callTopicRoute(t, c, http.MethodGet, name+":0/keys/k"))
 			require.Contains(t, s.ok("erase -record-key k -topic", name), "Erased 1 record")
 		}

@@ -65,7 +65,7 @@ func (e KeyNotFound) GRPCStatus() *status.Status {
 	return build(codes.NotFound, ReasonKeyNotFound, e.Error(), map[string]string{KeyTopic: e.Topic})
 }
 
-// KeysDisabled refuses a condition or a deletion in a topic without keys.
+// KeysDisabled refuses a condition or a deletion in a topic without keys, and any write by key to a missing topic.
 type KeysDisabled struct {
 	Topic     string
 	IsMissing bool // the topic does not exist
@@ -73,7 +73,7 @@ type KeysDisabled struct {
 
 func (e KeysDisabled) Error() string {
 	if e.IsMissing {
-		return fmt.Sprintf("lookups, conditions and deletions need a topic with keys, and %q does not exist: run logd topic create -keys history %s", e.Topic, topicArg(e.Topic))
+		return fmt.Sprintf("writes by key, lookups, conditions and deletions need a topic with keys, and %q does not exist: run logd topic create -keys history %s", e.Topic, topicArg(e.Topic))
 	}
 	return fmt.Sprintf("lookups, conditions and deletions need a topic with keys: run logd topic set -keys history %s, which keeps all its records", topicArg(e.Topic))
 }

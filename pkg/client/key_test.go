@@ -36,6 +36,8 @@ func TestKeysInACluster(t *testing.T) {
 		return offsets
 	}
 
+	require.Equal(t, apierr.ReasonKeysDisabled, reason(kept.Append(ctx, "", record(0))), "it must not create a topic without keys")
+	require.Empty(t, reason(topic.Ensure(ctx, client.TopicSettings{})))
 	require.Equal(t, 1, offset(kept.Append(ctx, "", record(0), record(1))))
 	require.Equal(t, []int{0, 1}, history(kept))
 	require.Equal(t, apierr.ReasonKeysDisabled, reason(kept.Delete(ctx, "")))

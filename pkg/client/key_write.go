@@ -60,6 +60,7 @@ func (k Key) IfFound(found *logv1.KeyResult) Key {
 }
 
 // Append is [Client.AppendKeys] for records of this key. It returns the offset of the last one.
+// The topic must exist; see [Topic.Ensure].
 func (k Key) Append(ctx context.Context, requestID string, records ...*logv1.Record) (uint64, error) {
 	return k.write(ctx, requestID, k.Part(records...))
 }

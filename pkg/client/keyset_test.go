@@ -107,6 +107,7 @@ var someKeys = []string{"a", "b", "\x00\xff", "ab", "absent"}
 
 func testTheIndexAgreesWithScans(w keyWorld) {
 	ctx, random, topic := w.Context(), rand.New(rand.NewPCG(6, 5)), w.proxied.Topic("mixed")
+	w.ok(topic.Ensure(ctx, client.TopicSettings{}))
 	write := func(mayDelete bool) {
 		var parts []*logv1.KeyRecords
 		for range 40 {
@@ -215,6 +216,7 @@ func testASnapshotIsOneMoment(w keyWorld) {
 
 func testLargeReadsComeInPages(w keyWorld) {
 	ctx, topic, large := w.Context(), w.proxied.Topic("large"), &logv1.Record{Value: make([]byte, 400_000)}
+	w.ok(topic.Ensure(ctx, client.TopicSettings{}))
 	for _, key := range "aaaaabcd" {
 		w.ok(topic.Key(string(key)).Append(ctx, "", large))
 	}

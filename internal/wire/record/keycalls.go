@@ -90,6 +90,7 @@ func (b *batchParser) keyPart(msg []byte, isDeletion bool) (p Part, err error) {
 	if err != nil {
 		return p, err
 	}
+	p.IsByKey = len(key) > 0 && !p.AsksForKeys() // the state machine refuses the others
 	begin := len(b.records)
 	if p.Delete {
 		if err := b.addWithKey(tombstone, key); err != nil {

@@ -23,12 +23,13 @@ const (
 	partAt
 	partDelay
 	partPriority
+	partByKey
 )
 
 var partSchema = schema{
 	protowire.BytesType, protowire.VarintType, protowire.BytesType, protowire.VarintType, protowire.BytesType, protowire.VarintType,
 	protowire.BytesType, protowire.BytesType, protowire.VarintType, protowire.BytesType, protowire.VarintType, protowire.VarintType,
-	protowire.VarintType,
+	protowire.VarintType, protowire.VarintType,
 }
 
 // MaxPartHead is the most bytes that AppendPartHead appends, not counting the topic's name and a done token.
@@ -68,6 +69,9 @@ func AppendPartHead(b []byte, p *Part, size int) []byte {
 	}
 	if p.Delete {
 		h = appendNumber(h, partDelete, 1)
+	}
+	if p.IsByKey {
+		h = appendNumber(h, partByKey, 1)
 	}
 	if p.Kafka != nil {
 		h = p.Kafka.append(protowire.AppendTag(h, partKafka, protowire.BytesType))
@@ -121,6 +125,8 @@ func (r *AppendRequest) addPart(value []byte) error {
 			err = p.mergeCondition(data)
 		case partDelete:
 			p.Delete = n != 0
+		case partByKey:
+			p.IsByKey = n != 0
 		case partKafka:
 			err = p.mergeKafka(data)
 		case partAt:

@@ -31,6 +31,7 @@ type Part struct {
 	When        When          // what the writer has asked for. The leader turns it into Due, and clears it
 	Conditional bool
 	Delete      bool // the leader has yet to turn the only record into a tombstone for its key
+	IsByKey     bool // the part is a write to a key, so the leader refuses it if its topic is missing
 	Joined      bool // the part belongs to the group of the part before it
 	// Refused is true if the leader has refused the part, and with it its group. The part has no records. It
 	// goes into the log all the same, so that its producer's sequence moves on.

@@ -92,6 +92,9 @@ func (s *Service) parseAppend(ctx context.Context, by call.Caller, in []byte, is
 		return w, err
 	}
 	w, err = s.prepareJobs(ctx, by, r.Parts)
+	if err == nil {
+		err = s.refuseMissingTopics(ctx, &w)
+	}
 	w.batch.Producer = r.Producer
 	w.batch.Epoch = r.Epoch
 	w.batch.FirstSeq = r.FirstSequence

@@ -1,24 +1,33 @@
 package produce
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/logd-io/logd/internal/node/server/call"
 	"github.com/logd-io/logd/internal/replica"
+	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/wire/placement"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 // AppendKeys handles Keys.Append.
 func (s *Service) AppendKeys(ctx context.Context, req *call.Frame) (*call.Frame, error) {
 	var parts []record.Part
-	parse := s.groupParser(func(in []byte, limit int) (_ []record.Part, err error) {
-		parts, err = record.ParseAppendKeys(in, limit)
-		return parts, err
-	})
+	parse := func(by call.Caller, in []byte) (w write, err error) {
+		w, err = s.groupParser(record.ParseAppendKeys)(by, in)
+		parts = w.batch.Parts
+		if err == nil {
+			err = s.refuseMissingTopics(ctx, &w)
+		}
+		return w, cmp.Or(err, w.batch.Refusal(0))
+	}
 	r, err := s.commit(ctx, parse, req.In)
 	if err != nil {
 		return nil, err
@@ -35,6 +44,31 @@ func (s *Service) AppendKeys(ctx context.Context, req *call.Frame) (*call.Frame,
 	}
 	out, err := proto.Marshal(&resp)
 	return call.Response(out), err
+}
+
+// refuseMissingTopics refuses each group that writes to a key of a missing topic. The write would create a topic without keys,
+// whose retention deletes the key's only value. The error is about this node, and not about the parts.
+func (s *Service) refuseMissingTopics(ctx context.Context, w *write) error {
+	lacksTopic := func(p record.Part) bool {
+		if !p.IsByKey || p.Refused {
+			return false
+		}
+		_, err := s.Catalog.Find(record.BaseTopic(p.Topic))
+		return errors.Is(err, catalog.ErrNotFound)
+	}
+	if !slices.ContainsFunc(w.batch.Parts, lacksTopic) {
+		return nil
+	}
+	// A follower or a new leader may not know the topic yet.
+	if err := s.Progress.ConfirmLeader(ctx); err != nil {
+		return err
+	}
+	for at, group := range record.Groups(w.batch.Parts) {
+		if i := slices.IndexFunc(group, lacksTopic); i >= 0 {
+			w.batch.Refuse(at, len(group), apierr.KeysDisabled{Topic: record.BaseTopic(group[i].Topic), IsMissing: true})
+		}
+	}
+	return nil
 }
 
 // DeleteKey handles Keys.Delete, whose response is encoded like that of a produce.

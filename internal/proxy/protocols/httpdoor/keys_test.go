@@ -177,6 +177,7 @@ func testBatchesOfKeys(w fixture) {
 func testErasingAKey(w fixture) {
 	s := w.start()
 	s.put("/v1/topics/indexed?keys=history", "").expect(201)
+	s.put("/v1/topics/scanned", "").expect(201)
 	for _, topic := range []string{"/v1/topics/indexed", "/v1/topics/scanned"} {
 		s.put(topic+"/keys/%FF", "secret").expect(200)
 		s.put(topic+"/keys/other", "kept").expect(200)

@@ -20,6 +20,7 @@ func testLookups(w fixture) {
 	const topic, lookup = "/v1/topics/many", "/v1/topics/many/lookup"
 	s := w.start()
 	s.post(lookup, `{"keys":["a"]}`).expect(404, "TOPIC_NOT_FOUND")
+	s.put(topic, "").expect(201)
 	tag := s.put(topic+"/keys/17", `{"n":1}`).etag()
 	s.post(lookup, `{"keys":["a"]}`).expect(409, "KEYS_DISABLED", "PATCH "+topic)
 	s.do("PATCH", topic+"?keys=history", "").expect(200)
@@ -43,6 +44,7 @@ func testLookups(w fixture) {
 func testHistoryRanges(w fixture) {
 	s := w.start()
 	s.put("/v1/topics/indexed?keys=history", "").expect(201)
+	s.put("/v1/topics/scanned", "").expect(201)
 	for _, topic := range []string{"/v1/topics/indexed", "/v1/topics/scanned"} {
 		for _, value := range "abcde" {
 			s.put(topic+"/keys/k", string(value)).expect(200)
