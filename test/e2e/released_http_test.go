@@ -101,7 +101,7 @@ func (h *httpTranscript) callImportsAndSearches() {
 	const records = "/v1/topics/orders/records"
 	h.call("POST "+records+"?split=lines&key_field=by&time_field=at", `{"by":"ann","at":"2024-01-15"}`)
 	h.call("POST "+records+"?split=array", `[1,2]`)
-	h.call("POST "+records, "{}", asJSON, "ce-specversion: 1.0", "ce-id: 42", "Logd-Time: 2024-03-01", "Logd-Unknown: 1")
+	h.call("POST "+records, "{}", asJSON, "ce-specversion: 1.0", "ce-id: 42", "Logd-Time: 2024-03-01", "Logd-Offset: 1")
 	h.call("GET "+records+"/3", "")
 	h.call("GET "+records+"?order=newest&until=3&n=1&values=json", "")
 	h.call("GET "+records+"?key=ann&text=by&time_from=2024-01-01&time_until=2024-02-01&preview=4", "")

@@ -56,10 +56,6 @@ func asAppend(h handler) handler {
 func (h recordHandler) append(ctx context.Context, x *exchange) error {
 	expected := x.params.number("expected_offset")
 	done := x.doneToken()
-	// Ignoring the header would append without its condition.
-	if x.r.Header["Logd-Expected-Offset"] != nil {
-		x.params.refuse("expected_offset", "belongs in the query, not in a header")
-	}
 	format := h.bodyFormat(x)
 	rec, err := recordOfHeaders(x.r.Header)
 	due, dueErr := dueOfHeaders(x.r.Header)
@@ -67,15 +63,13 @@ func (h recordHandler) append(ctx context.Context, x *exchange) error {
 		return err
 	}
 	if format != nil {
-		if len(rec.GetKey()) > 0 || len(rec.GetHeaders()) > len(attributesOf(x.r.Header)) {
-			return apierr.Invalid{Why: "Logd-Key and Logd-Header-* describe a single record: JSON lines have their own keys and headers, and split has key_field"}
+		if len(rec.GetKey()) > 0 || len(rec.GetHeaders()) > 0 {
+			return apierr.Invalid{Why: "Logd-Key, Logd-Header-* and ce-* describe a single record: JSON lines have their own keys and headers, and split has key_field"}
 		}
-		x.reportIgnored(func(name string) bool { return name == timeHeader || isDueHeader(name) })
 		body := &bulkBody{bodyFormat: format, defaultTime: rec.GetTimestamp(), defaultDue: due, decoding: &x.api.decoding}
 		many := bulkAppend{x: x, body: body, expected: expected, done: done}
 		return many.run(ctx)
 	}
-	x.reportIgnored(func(name string) bool { return describesRecord(name) || isDueHeader(name) })
 	rec.Value, err = x.readBody(record.MaxProduceBatch)
 	if err != nil {
 		return withHintFor(http.StatusRequestEntityTooLarge, err, "it is one record unless you add ?split=text, ?split=lines or ?split=array")

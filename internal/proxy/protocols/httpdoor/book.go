@@ -31,7 +31,6 @@ type (
 type bookHandler struct{}
 
 func (bookHandler) produce(ctx context.Context, x *exchange) error {
-	x.reportIgnored(isDueHeader)
 	due, err := dueOfHeaders(x.r.Header)
 	if err != nil {
 		return err

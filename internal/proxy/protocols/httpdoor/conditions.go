@@ -118,18 +118,19 @@ func checkPreconditions(ctx context.Context, x *exchange, target resource) error
 		return err
 	case p.match != nil && !p.match.hasAny():
 		return preconditionFailed("If-Match names a tag, but %s has no ETag; tags work with PUT and DELETE of /v1/topics/{topic}/keys/{key}", target.name)
-	case p.match == nil && !p.noneMatch.hasAny():
+	case p.noneMatch.hasAny():
+		// The lookup is not atomic with the write, so two requests could both take what they believe to be a lock.
+		return apierr.Invalid{Field: "If-None-Match", Why: "* works only with PUT of a key or a topic, and without If-Match. " +
+			"To append only to an empty topic, give expected_offset=0. To create a queue and change no existing one, PUT it without settings"}
+	case p.match == nil:
 		return nil
 	}
 	exists, err := target.exists(ctx, x)
 	switch {
 	case err != nil && apierr.ReasonOf(err) != apierr.ReasonTopicNotFound:
-		// A failed lookup must not count as an absence, which would let If-None-Match pass.
 		return err
-	case !exists && p.match.hasAny():
+	case !exists:
 		return preconditionFailed("If-Match is *, but %s does not exist, or you have no permission on it", target.name)
-	case exists && p.noneMatch.hasAny():
-		return preconditionFailed("If-None-Match is *, but %s exists", target.name)
 	}
 	return nil
 }

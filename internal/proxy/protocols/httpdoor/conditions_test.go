@@ -74,9 +74,14 @@ func testEveryWriteEvaluatesConditions(w fixture) {
 			refusal, trueHeaders = 400, nil
 		}
 		before := state()
-		for _, headers := range [][]string{{`If-Match: "other"`}, {"If-None-Match: *"}, {"If-Match: *", "If-None-Match: *"}} {
-			require.Equal(w, refusal, send(headers...).status, "%s with %s", route, headers)
+		require.Equal(w, refusal, send(`If-Match: "other"`).status, route)
+		ifAbsent := 400 // only a key and a topic can check it atomically
+		if strings.Contains(path, "/keys") || route == "PUT /v1/topics/{topic}" {
+			ifAbsent = 412
 		}
+		require.Equal(w, ifAbsent, send("If-None-Match: *").status, route)
+		require.Contains(w, []int{400, 412}, send("If-Match: *", "If-None-Match: *").status, route)
+		send("Logd-Due: 1h").expect(400, "Logd-Due", "Logd-Delay")
 		send("Content-Range: bytes 1000-1003/1004").expect(400, "Content-Range")
 		require.Equal(w, before, state(), route)
 
@@ -97,11 +102,22 @@ func testConditionsOnAbsentResources(w fixture) {
 	s := w.start()
 	s.put(topic+"-sibling", "").expect(201)
 	s.put(topic+"/queues/q", "", "If-Match: *").expect(412)
-	for _, request := range []string{"PUT ", "POST 2/records", "PUT /queues/q2", "PUT /queues/q", "POST /queues/r/receive", "POST /cursors/q/next"} {
+	s.put(topic+"/keys/k", "v").expect(409, "KEYS_DISABLED", "PUT /v1/topics/unborn?keys=history")
+	s.post("/v1/batches", `{"parts":[{"topic":"unborn-sibling","records":[{"value":"v"}]},{"topic":"unborn","key":"k","records":[{"value":"v"}]}]}`).expect(409)
+	require.Empty(w, s.get(topic+"-sibling/records").expect(200).body)
+	for _, list := range []string{"/v1/transactions", "/v1/groups"} {
+		s.get(list+"?topic=unborn").expect(404, "TOPIC_NOT_FOUND")
+		s.get(list + "?topic=unborn-sibling").expect(200)
+	}
+	s.put(topic, "", "If-Match: *").expect(412)
+	s.put(topic, "", "If-None-Match: *").expect(201)
+	s.put(topic, "", "If-None-Match: *").expect(412)
+	for _, request := range []string{"POST 2/records", "PUT /queues/q2", "PUT /queues/q", "POST /queues/r/receive", "POST /cursors/q/next"} {
 		method, path, _ := strings.Cut(request, " ")
 		s.do(method, topic+path, "", "If-Match: *").expect(412, "CONFLICT", "does not exist")
-		require.Less(w, s.do(method, topic+path, "", "If-None-Match: *").status, 300, request)
-		s.do(method, topic+path, "", "If-None-Match: *").expect(412, "exists")
+		s.do(method, topic+path, "", "If-None-Match: *").expect(400, "If-None-Match")
+		s.do(method, topic+path, "", "If-Match: *").expect(412, "does not exist")
+		require.Less(w, s.do(method, topic+path, "").status, 300, request)
 	}
 	for _, partial := range []string{"bytes 0-3/5", "bytes 0-3/*", "bytes 0-4/5", "bytes 1-3/4", "bytes */4", "lines 0-3/4", ""} {
 		s.put(topic+"/keys/k", "tail", "Content-Range: "+partial).expect(400, "Content-Range")

@@ -128,13 +128,12 @@ func (d *Door) rpc(name string, method protoreflect.MethodDescriptor) handler {
 			return invalidAs(http.StatusUnsupportedMediaType, "%s is a stream: send application/connect+json with Connect's framing, "+
 				"or GET /v1/topics/{topic}/records with Accept: text/event-stream", method.Name())
 		}
-		if err := c.refuseDelay(); err != nil {
+		if err := c.checkHeaders(); err != nil {
 			return err
 		}
 		if err := checkRPC(ctx, x); err != nil {
 			return err
 		}
-		x.reportIgnored(nil)
 		// connect-go would read the body without a reservation (X9).
 		body, err := x.readBody(maxJSONBytes)
 		if err == nil && isCompressed(x.r) { // the size after decompression is unknown
@@ -272,17 +271,19 @@ func (c *rpcCall) connectCost(message []byte) int {
 	return cost
 }
 
-// refuseDelay refuses Logd-Delay and Logd-Priority on an RPC that appends. Ignoring them would deliver the records at the wrong time.
-func (c *rpcCall) refuseDelay() error {
+// checkHeaders refuses the headers of the plain routes, which a method would ignore.
+func (c *rpcCall) checkHeaders() error {
 	name := string(c.method.Name())
-	isAppend := strings.HasPrefix(name, "Produce") || name == "Schedule" || name == "Add"
-	if isAppend && c.x.r.Header[priorityHeader] != nil {
+	isAppend := strings.HasPrefix(name, "Produce") || name == "Schedule" || name == "Add" || name == "Append"
+	switch {
+	case isAppend && c.x.r.Header[priorityHeader] != nil:
 		return apierr.Invalid{Field: priorityHeader, Why: "only the plain routes take this header; omit it, and call log.v1.Jobs/Add with priority"}
-	}
-	if !isAppend || c.x.r.Header[delayHeader] == nil {
+	case isAppend && c.x.r.Header[delayHeader] != nil:
+		return apierr.Invalid{Field: delayHeader, Why: "only the plain routes take this header; omit it, and call log.v1.Jobs/Schedule with delay_ms or at"}
+	case c.x.isGRPC(): // its metadata may be that of a newer client, as on a connection of the gRPC server
 		return nil
 	}
-	return apierr.Invalid{Field: delayHeader, Why: "only the plain routes take this header; omit it, and call log.v1.Jobs/Schedule with delay_ms or at"}
+	return c.x.checkHeaders(headerUse{isAppend: isAppend})
 }
 
 func addMetadata(h http.Header, md metadata.MD) {

@@ -1,11 +1,13 @@
 package httpdoor
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 
 	"github.com/logd-io/logd/internal/clients/jobrange"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 type (
@@ -79,6 +81,11 @@ func (groupHandler) list(ctx context.Context, x *exchange) error {
 	var resp logv1.ListGroupsResponse
 	if err := x.backend.call(ctx, logv1.Groups_List_FullMethodName, req, &resp); err != nil {
 		return err
+	}
+	if topic := req.GetTopic(); topic != "" && len(resp.GetGroups()) == 0 { // an empty list would hide a misspelt name
+		if exists, err := hasTopic(ctx, x, topic); !exists {
+			return cmp.Or[error](err, apierr.TopicNotFound{Topic: topic})
+		}
 	}
 	return x.respond(http.StatusOK, struct {
 		Groups []groupJSON `json:"groups"`

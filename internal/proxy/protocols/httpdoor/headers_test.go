@@ -24,7 +24,8 @@ func testCloudEvents(w fixture) {
 	require.Equal(w, []string{"Origin", "Accept-Encoding"}, got["Vary"])
 	require.Contains(w, got.Get("Access-Control-Expose-Headers"), "ce-source")
 
-	require.Equal(w, "Ce-Id", s.post(records, `{"value":"","headers":{"ce-id":"a\r\nb: c","ce-\n":""}}`, asLines, "ce-id: 1").expect(200).header.Get("Logd-Ignored"))
+	s.post(records, linesOf("a"), asLines, "ce-id: 1").expect(400, "ce-*")
+	s.post(records, `{"value":"","headers":{"ce-id":"a\r\nb: c","ce-\n":""}}`, asLines).expect(200)
 	require.Equal(w, "a%0D%0Ab: c", s.get(records+"/1").header.Get("ce-id"))
 	s.post(records, "", "ce-id: "+strings.Repeat("x", 5000)).expect(200)
 	require.Equal(w, []string{"ce"}, s.get(records + "/2").header["Logd-Omitted"])
@@ -43,10 +44,30 @@ func testLogdHeaders(w fixture) {
 	for _, path := range []string{"/log.v1.Topics/Produce", "/log.v1.Jobs/Schedule"} {
 		s.post(path, "{}", asJSON, "Logd-Delay: 1h").expect(400, "Logd-Delay")
 	}
-	require.Equal(w, "Logd-Kye, Logd-Ttl", s.post(records, "d", "Logd-TTL: 1", "Logd-Kye: k", "Logd-Key: k", "Logd-Session: s").header.Get("Logd-Ignored"))
-	list := s.get(records, "Logd-Key: k").expect(200, `"2022-01-01T00:00:00Z","value":"b"`, `"2023-01-01T10:00:00Z","value":"c"`)
+	for _, slip := range []string{"Logd-Due: 24h", "Logd-TTL: 1", "Logd-Kye: k", "Logd-Partition: 1"} {
+		s.post(records, "x", slip).expect(400, "INVALID")
+	}
+	for _, header := range []string{"Logd-Key: k", "Logd-Time: now", "Logd-Header-a: b", "ce-id: 1", "Logd-Tombstone: true"} {
+		s.post("/", `{"record":{"value":"eA=="}}`, header).expect(400, "without it")
+		s.post("/v1/batches", `{"parts":[{"topic":"timed","records":[{"value":"x"}]}]}`, header).expect(400, "without it")
+		s.post("/log.v1.Topics/Produce", `{"topic":"timed","record":{}}`, asJSON, header).expect(400, "without it")
+	}
+	s.post("/v1/topics/timed/queues/q/ack?action=retry&receipts=r", "", "Logd-Delay: 1h").expect(400, "Logd-Delay")
+	s.post("/v1/topics/timed/cursors/c/next", "", "Logd-Done: token").expect(400, "parameter done")
+	s.get(records, "Logd-Key: k").expect(400, "parameter key")
+	s.get(records, "Logd-Clean-Offset: 0").expect(400, "parameter clean_offset")
+
+	require.Empty(w, s.post(records, "d", "Logd-Key: k", "Logd-Session: s", "Logd-Client: 1").expect(200).header["Logd-Ignored"])
+	var forwarded []string
+	for name, values := range s.get(records + "/3").header {
+		if strings.HasPrefix(name, "Logd-") {
+			forwarded = append(forwarded, name+": "+values[0])
+		}
+	}
+	copied := s.post("/v1/topics/timed-copy/records", "d", append(forwarded, "Logd-Partition: 1")...).expect(200)
+	require.Contains(w, copied.header.Get("Logd-Ignored"), "Logd-Offset")
+	list := s.get(records).expect(200, `"2022-01-01T00:00:00Z","value":"b"`, `"2023-01-01T10:00:00Z","value":"c"`)
 	require.Equal(w, "abcd", list.values())
-	require.Equal(w, "Logd-Key", list.header.Get("Logd-Ignored"))
 }
 
 func testTrailingSlashes(w fixture) {

@@ -44,7 +44,6 @@ func (x *exchange) key() []byte {
 	case inHeader != "" && inHeader != key:
 		x.params.refuse(keyHeader, "differs from the key in the URL")
 	}
-	x.reportIgnored(func(name string) bool { return name == keyHeader })
 	return []byte(key)
 }
 

@@ -29,7 +29,6 @@ type writtenJSON struct {
 
 func (h keyHandler) put(ctx context.Context, x *exchange) error {
 	key := x.key()
-	x.reportIgnored(func(name string) bool { return describesRecord(name) || isDueHeader(name) })
 	rec, err := recordOfHeaders(x.r.Header)
 	due, dueErr := dueOfHeaders(x.r.Header)
 	if err := cmp.Or(x.params.err, err, dueErr); err != nil {
@@ -50,17 +49,7 @@ func (h keyHandler) put(ctx context.Context, x *exchange) error {
 }
 
 func (h keyHandler) delete(ctx context.Context, x *exchange) error {
-	x.refuseDueHeaders("does not apply to a deletion, which takes effect at once")
 	return h.write(ctx, x, keyPart{KeyRecords: &logv1.KeyRecords{Topic: x.topic, Key: x.key(), Delete: true}})
-}
-
-// refuseDueHeaders prevents a write that would ignore Logd-Delay or Logd-Priority.
-func (x *exchange) refuseDueHeaders(why string) {
-	for _, name := range []string{delayHeader, priorityHeader} {
-		if x.r.Header[name] != nil {
-			x.params.refuse(name, "%s", why)
-		}
-	}
 }
 
 // write appends part if the request's preconditions hold. A KeyCondition cannot express a list of tags, but its
@@ -116,10 +105,6 @@ func (b *backend) conflictOf(err error) (current *etag, ok bool) {
 }
 
 func appendKeys(ctx context.Context, x *exchange, parts []keyPart, done string) (written []writtenJSON, _ error) {
-	// Ignoring the header would write without the condition.
-	if x.r.Header["Logd-Expected-Offset"] != nil {
-		x.params.refuse("Logd-Expected-Offset", "does not apply to a write by key")
-	}
 	resp, err := x.backend.writeKeys(ctx, parts, done)
 	if err != nil {
 		if info, _ := apierr.From(err); info.Reason == apierr.ReasonKeysDisabled {
@@ -163,7 +148,6 @@ func (keyHandler) writeBatch(ctx context.Context, x *exchange) error {
 	if err != nil {
 		return err
 	}
-	x.refuseDueHeaders("does not apply to a batch; give its parts due or priority")
 	var parts []keyPart
 	err = x.api.decoding.run(text, func() (err error) {
 		parts, err = parseParts(text, x.backend.servedCluster())

@@ -34,11 +34,14 @@ func (p *params) refuse(name, format string, args ...any) {
 	}
 }
 
+// takes reports whether the route has a parameter.
+func (p *params) takes(name string) bool { return slices.Contains(strings.Fields(p.known), name) }
+
 // add adds a parameter. It refuses an unknown one, which may be a misspelt condition such as expected_offset.
 func (p *params) add(name string, values ...string) {
-	switch known := strings.Fields(p.known); {
-	case !slices.Contains(known, name):
-		p.refuse("", "unknown parameter %.40q; this route has %s", name, cmp.Or(strings.Join(known, ", "), "none"))
+	switch {
+	case !p.takes(name):
+		p.refuse("", "unknown parameter %.40q; this route has %s", name, cmp.Or(strings.ReplaceAll(p.known, " ", ", "), "none"))
 	case len(values) > 1 || p.Has(name):
 		p.refuse(name, "is given more than once")
 	default:

@@ -32,7 +32,7 @@ const (
 
 // describesRecord returns whether recordOfHeaders reads the header of that name.
 func describesRecord(name string) bool {
-	return name == keyHeader || name == timeHeader || strings.HasPrefix(name, headerPrefix) || isAttribute(name)
+	return name == keyHeader || name == timeHeader || name == tombstoneHeader || strings.HasPrefix(name, headerPrefix) || isAttribute(name)
 }
 
 const notEncoded = "is not percent-encoded: write %25 for %"

@@ -1,6 +1,7 @@
 package httpdoor
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"net/url"
@@ -23,11 +24,12 @@ type route struct {
 	handle       handler
 }
 
-// The paths that decide what a write's conditions refer to.
+// The paths that decide what a request's headers refer to.
 const (
 	topicPath   = "/v1/topics/{topic}"
 	recordsPath = topicPath + "/records"
 	keysPath    = topicPath + "/keys"
+	historyPath = topicPath + "/history"
 	cursorPath  = topicPath + "/cursors/{name}"
 	queuePath   = topicPath + "/queues/{name}"
 	groupPath   = "/v1/groups/{name}"
@@ -158,7 +160,6 @@ func dispatch(ctx context.Context, x *exchange, pathRoutes []route) error {
 // parse sets the topic and the parameters.
 func (x *exchange) parse(r route) error {
 	x.w.Header().Add("Vary", "Accept-Encoding")
-	x.reportIgnored(nil)
 	if err := x.parseContentEncoding(); err != nil {
 		return err
 	}
@@ -176,7 +177,7 @@ func (x *exchange) parse(r route) error {
 	for name, values := range query {
 		x.params.add(name, values...)
 	}
-	return x.params.err
+	return cmp.Or(x.params.err, x.checkHeaders(headerUseOf(r)))
 }
 
 func (x *exchange) wrongMethod(allowed ...string) error {

@@ -80,7 +80,8 @@ func testTokensNameTheCaller(w fixture) {
 
 	s.post(records, "a", good, "Idempotency-Key: 1").expect(200, `"offset":0`)
 	s.withTLS(w.tls(tlsconf.RoleClient)).post(records, "a", "Idempotency-Key: 1").expect(200, `"offset":0`)
-	s.post(records, "x", weak, "Logd-Original-Principal: client").expect(403, "PERMISSION_DENIED")
+	s.post(records, "x", weak, "Logd-Original-Principal: client").expect(400, "no such header")
+	s.post(records, "x", weak).expect(403, "PERMISSION_DENIED")
 	s.get(records, weak).expect(403)
 	pooled := s.withTLS(w.tls(""))
 	pooled.client.Transport.(*http.Transport).DisableKeepAlives = false
