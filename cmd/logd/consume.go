@@ -8,6 +8,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 	"time"
 
@@ -36,7 +37,11 @@ only the record at the offset -from, and finds every record that was acknowledge
 
 With -cursor, it begins at that cursor's offset, and commits the records that it has written,
 so the next run resumes after them. Delivery is at-least-once. A record in a pipe is committed
-when the reader takes it; if the reader exits early, a warning gives the offsets at risk.
+when the reader takes it, however late; an explicit -timeout limits that wait. The exit code is
+1 if the reader exits early, or if retention has deleted unread records.
+
+With -format json and nothing that selects records, the output is a copy of the topic. It then
+begins with the pinned jobs, which retention keeps only for queues.
 
 The command reads all partitions, and keeps each key's order between them. With -cursor, that
 needs a topic with keys, and excludes -exclusive. -from -5 counts in each partition.
@@ -97,10 +102,13 @@ consume -linearizable -from 4711`,
 					return style.InPartition(partition).Line(r)
 				}
 				if !hasCursor {
-					if mayBeCopy := style.JSON && *topic != "" && o.From == (syntax.Start{}); mayBeCopy {
-						warnOfPinnedJobs(ctx, env, connect, *topic)
+					read := func(t *client.Topic, show showInPartition) error { return consume.RangePartitions(ctx, t, o, show) }
+					if style.JSON && *topic != "" && !selectsRecords(fs) {
+						read = func(t *client.Topic, show showInPartition) error {
+							return consume.Export(ctx, connect, t, *topic, style.AppendTime, show)
+						}
 					}
-					return printRange(ctx, env, connect, *topic, o, line)
+					return printRange(ctx, env, connect, *topic, o, read, line)
 				}
 				name := record.Consumer{Topic: *topic, Name: *cursor}
 				if err := checkConsumer(name); err != nil {
@@ -108,6 +116,7 @@ consume -linearizable -from 4711`,
 				}
 				return consume.Cursor(ctx, connect, consume.CursorOptions{
 					Consumer: name, Follow: o.Follow, Ownership: owner, Limit: o.Limit, Out: env.Stdout, Line: line, Warnf: warnf(env),
+					IsImpatient: cli.IsSet(fs, "timeout"),
 				})
 			}
 		},
@@ -116,6 +125,12 @@ consume -linearizable -from 4711`,
 
 // rangeOnlyFlags apply neither to a cursor nor to a single record.
 var rangeOnlyFlags = []string{"until", "order", "time-from", "time-until", "record-key", "header", "text"}
+
+// selectsRecords reports whether the command line asks for anything but all records, oldest first.
+func selectsRecords(fs *flag.FlagSet) bool {
+	names := slices.Concat(rangeOnlyFlags, []string{"from", "follow", "f", "n"})
+	return slices.ContainsFunc(names, func(name string) bool { return cli.IsSet(fs, name) })
+}
 
 // rangeFlags adds the flags that select records. The returned function checks them.
 func rangeFlags(fs *flag.FlagSet) func() (consume.Options, error) {
@@ -203,20 +218,6 @@ func styleFlags(fs *flag.FlagSet, env cli.Env) func() (consume.Style, error) {
 	}
 }
 
-// warnOfPinnedJobs leaves all errors to the read that follows.
-func warnOfPinnedJobs(ctx context.Context, env cli.Env, connect *cli.Connect, topic string) {
-	ctx, cancel := context.WithTimeout(ctx, consume.DescribeTimeout)
-	defer cancel()
-	var t *logv1.Topic
-	err := connect.ToLeader(ctx, func(ctx context.Context, leader *client.Client) (err error) {
-		t, err = leader.Topic(topic).Describe(ctx)
-		return err
-	})
-	if err == nil && t.GetPinnedJobs() > 0 {
-		warnf(env)("the output lacks the topic's %d pinned jobs, which only its queues see; logd backup and logd mirror copy them", t.GetPinnedJobs())
-	}
-}
-
 // warnOfOpenRecords says if a read up to the end of the topic has ended at an open transaction. It stays silent after an error,
 // since the read itself has succeeded.
 func warnOfOpenRecords(ctx context.Context, env cli.Env, c *client.Client, topic string) {
@@ -235,7 +236,11 @@ func warnOfOpenRecords(ctx context.Context, env cli.Env, c *client.Client, topic
 	}
 }
 
-func printRange(ctx context.Context, env cli.Env, connect *cli.Connect, topic string, o consume.Options, line func(*uint32, *logv1.Record) ([]byte, error)) error {
+type showInPartition = func(partition *uint32, r *logv1.Record) error
+
+func printRange(ctx context.Context, env cli.Env, connect *cli.Connect, topic string, o consume.Options,
+	read func(*client.Topic, showInPartition) error, line func(*uint32, *logv1.Record) ([]byte, error),
+) error {
 	c, err := connect.DialWithCallTimeout()
 	if err != nil {
 		return err
@@ -245,7 +250,7 @@ func printRange(ctx context.Context, env cli.Env, connect *cli.Connect, topic st
 		fmt.Fprintln(env.Stderr, "Waiting for new records at the end of the log. Press Ctrl-C to end.")
 	}
 	out := newLineWriter(env.Stdout)
-	err = consume.RangePartitions(ctx, cli.Topic(c, topic).WithTimes(), o, func(partition *uint32, r *logv1.Record) error {
+	err = read(cli.Topic(c, topic).WithTimes(), func(partition *uint32, r *logv1.Record) error {
 		text, err := line(partition, r)
 		if err != nil {
 			return err

@@ -141,7 +141,7 @@ func TestCursorAndQueueCommands(t *testing.T) {
 		require.Equal(t, 0, consume(func(string) error { interrupt(); return nil }))
 		p := s.prepare("consume -topic t -cursor w -f")
 		p.Stdout = closedPipe(t)
-		p.start().waitExit(0)
+		p.start().waitExit(1)
 		require.Equal(t, "c\nd\n", s.ok("consume -topic t -cursor w"))
 	})
 	user.run("consume leaves no part of a line in a full file", func(t *testing.T, s shell) {

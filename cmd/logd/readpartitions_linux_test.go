@@ -14,7 +14,7 @@ func TestABrokenPipeNamesEachPartitionAtRisk(t *testing.T) {
 	_, err := io.ReadFull(pipe, make([]byte, len("a\nb\nc\nd\n")))
 	require.NoError(t, err)
 	require.NoError(t, pipe.Close())
-	p.waitExit(0)
+	p.waitExit(1)
 	require.Regexp(t, `(?s)rewind -topic t:0 -to 0 c.*rewind -topic t:2 -to 0 c`, p.stderr.String())
 	require.Equal(t, "e\n", user.ok("consume -topic t -cursor c"))
 }

@@ -79,6 +79,7 @@ func TestChangesLoseNothingUnasked(t *testing.T) {
 		require.Contains(t, s.ok("topic set -retain-age 7d t"), "Retain: 7d")
 	})
 	user.run("a key in a topic without keys", func(t *testing.T, s shell) {
+		s.ok("topic create settings")
 		got := s.exitsWith(0, "key put -topic settings theme dark")
 		require.Equal(t, "offset 0\n", got.stdout)
 		require.Contains(t, got.stderr, "logd topic set -keys history settings")
@@ -119,7 +120,7 @@ func TestSearchesAllowForPinnedJobs(t *testing.T) {
 				require.Contains(t, callTopicRoute(t, c, "GET", "t/locate?at="+point), `"lowest_offset":1,"next_offset":6,"offset":1`)
 			}
 
-			require.Contains(t, s.exitsWith(0, "consume -topic t -format json").stderr, "4 pinned jobs")
+			require.Regexp(t, `^{"offset":1,.*\n{"offset":3,.*\n{"offset":4,.*\n{"offset":5,.*"due":.*\n$`, s.ok("consume -topic t -format json"))
 			require.Contains(t, s.runOnTerminal(1, "topic set -retain-size 1KiB t", "no\n"), "4 pinned jobs")
 			require.Contains(t, callTopicRoute(t, c, "GET", "t/preview?keep_unfinished=false"), `"pinned_jobs":4`)
 

@@ -34,6 +34,8 @@ type CursorOptions struct {
 	Out       io.Writer // a file is synced before each commit
 	Line      func(partition *uint32, r *logv1.Record) ([]byte, error)
 	Warnf     func(format string, args ...any)
+	// IsImpatient ends the run once the reader of a pipe has taken nothing for the connection's timeout.
+	IsImpatient bool
 }
 
 // commitInterval is the time between two commits of a cursor.
@@ -58,10 +60,12 @@ type cursorPrinter struct {
 
 	writeMu   sync.Mutex
 	printed   uint64 // guarded by writeMu
+	skipped   uint64 // guarded by writeMu; the unread records that retention has deleted
 	isStalled bool   // guarded by writeMu; the reader of the pipe has exceeded the timeout
 }
 
 // Cursor writes the records from a cursor's offset on, and commits those that it has delivered. Delivery is at-least-once.
+// It fails if the reader of a pipe leaves records behind, and at the end if retention has deleted unread records.
 func Cursor(ctx context.Context, connect *cli.Connect, o CursorOptions) error {
 	leader, err := connect.DialLeader()
 	if err != nil {
@@ -69,13 +73,21 @@ func Cursor(ctx context.Context, connect *cli.Connect, o CursorOptions) error {
 	}
 	defer leader.Close()
 	p := newCursorPrinter(connect, leader, o)
+	if err := p.run(ctx); err != nil || p.skipped == 0 || ctx.Err() != nil {
+		return err
+	}
+	return fmt.Errorf("the output lacks %d records, which retention deleted before %s read them. The next run goes on after them; "+
+		"read more often, or raise the topic's retention with logd topic set", p.skipped, p.Consumer)
+}
+
+func (p *cursorPrinter) run(ctx context.Context) error {
 	if hasWork, err := p.findStopOffset(ctx); err != nil || !hasWork {
 		return err
 	}
-	p.cursor = leader.Topic(p.Consumer.Topic).WithTimes().Cursor(p.Consumer.Name)
+	p.cursor = p.leader.Topic(p.Consumer.Topic).WithTimes().Cursor(p.Consumer.Name)
 	// SIGPIPE would end the process before it has committed what the reader took.
 	cli.SurviveClosedPipes()
-	err = p.streamOne(ctx, nil)
+	err := p.streamOne(ctx, nil)
 	if refusal, ok := scan.AsPartitioned(err); ok {
 		return p.streamPartitions(ctx, refusal.Partitions)
 	}
@@ -92,7 +104,8 @@ func (p *cursorPrinter) findStopOffset(ctx context.Context) (hasWork bool, err e
 		topic := p.leader.Topic(p.Consumer.Topic)
 		first, err := topic.Cursor(p.Consumer.Name).Next(ctx, "", 0)
 		if first.GetRecord() == nil && first.GetSkipped() > 0 && !p.Follow {
-			p.Warnf("retention has deleted all %d unread records", first.GetSkipped())
+			p.skipped = first.GetSkipped()
+			err = topic.Cursor(p.Consumer.Name).Commit(ctx, first.GetDone()) // or each run would report them
 		}
 		hasWork = p.Follow || first.GetRecord() != nil
 		p.stopOffset = math.MaxUint64
@@ -156,6 +169,9 @@ func (p *cursorPrinter) whileCommitting(ctx context.Context, work func(streamCtx
 	isFailure := !errors.Is(cause, errEnd) && !p.isBroken
 	err := p.commitLast(streamCtx)
 	if ctx.Err() == nil && isFailure {
+		if errors.Is(cause, errStalled) {
+			return errors.Join(cause, err)
+		}
 		return cmp.Or(err, cause)
 	}
 	return err
@@ -186,6 +202,7 @@ func (p *cursorPrinter) print(ctx context.Context, res *logv1.ConsumeResponse) e
 		return errEnd
 	}
 	if res.GetSkipped() > 0 {
+		p.skipped += res.GetSkipped()
 		p.Warnf("retention has deleted %d unread records before offset %d%s", res.GetSkipped(), offset, p.ofPartition(res.GetPartition()))
 	}
 	text, err := p.Line(res.Partition, res.GetRecord())
@@ -212,18 +229,23 @@ func (p *cursorPrinter) print(ctx context.Context, res *logv1.ConsumeResponse) e
 
 func (p *cursorPrinter) isAtLimit() bool { return p.Limit > 0 && p.printed >= p.Limit }
 
-// awaitReader waits until the reader of a pipe has taken all lines. It gives up on a stalled reader, which may be
-// waiting for this process to exit. The caller holds writeMu.
+var errStalled = errors.New("the reader of the pipe has taken nothing")
+
+// awaitReader waits until the reader of a pipe has taken all lines. The caller holds writeMu.
 func (p *cursorPrinter) awaitReader(ctx context.Context) error {
-	if p.isStalled {
-		return nil
+	if !p.isStalled {
+		err := p.out.drain(ctx, p.connect.Timeout)
+		if !errors.Is(err, context.DeadlineExceeded) {
+			return err
+		}
+		p.isStalled = true
+		if p.IsImpatient {
+			return fmt.Errorf("%w for %v (-timeout)", errStalled, p.connect.Timeout)
+		}
+		// The reader may be waiting for this process to exit.
+		p.Warnf("waiting for the reader of the pipe to take its records; -timeout limits that wait")
 	}
-	err := p.out.drain(ctx, p.connect.Timeout)
-	p.isStalled = errors.Is(err, context.DeadlineExceeded)
-	if p.isStalled {
-		return nil
-	}
-	return err
+	return p.out.drain(ctx, math.MaxInt64)
 }
 
 // commitLoop commits at commitInterval, and returns why the command ends.
@@ -268,43 +290,45 @@ func (p *cursorPrinter) commitLast(ctx context.Context) error {
 	delivered, _ := p.out.progress()
 	if err := p.commitWithTimeout(ctx, delivered); err != nil {
 		if p.isBroken {
-			p.reportBrokenPipe(delivered)
+			return errors.Join(p.brokenPipeError(delivered), err)
 		}
 		return err
 	}
 	// Wait for a write in flight. Its line would otherwise be printed, and left out of the commit.
 	p.writeMu.Lock()
 	defer p.writeMu.Unlock()
-	waitCtx, cancel := context.WithTimeout(ctx, p.connect.Timeout)
-	defer cancel()
-	if err := p.awaitReader(waitCtx); errors.Is(err, syscall.EPIPE) {
-		p.isBroken = true
+	if !p.isStalled {
+		waitCtx, cancel := context.WithTimeout(ctx, p.connect.Timeout)
+		defer cancel()
+		if err := p.out.drain(waitCtx, math.MaxInt64); errors.Is(err, syscall.EPIPE) {
+			p.isBroken = true
+		}
 	}
 	delivered, waiting := p.out.progress()
-	switch {
-	case p.isBroken:
-		p.reportBrokenPipe(delivered)
-	default:
-		for _, partition := range slices.Sorted(maps.Keys(waiting)) {
-			s := waiting[partition]
-			p.Warnf("offsets %d to %d%s are still in the pipe after %v (-timeout), and are committed unread. If the reader fails, rewind the cursor:\n%s",
-				s.first, s.last, p.ofPartition(partition), p.connect.Timeout, p.rewindCommand(partition, s.first))
-		}
-		delivered = p.out.assumeDelivered()
+	err := p.commitWithTimeout(ctx, delivered)
+	if p.isBroken {
+		return errors.Join(p.brokenPipeError(delivered), err)
 	}
-	return p.commitWithTimeout(ctx, delivered)
+	for _, partition := range slices.Sorted(maps.Keys(waiting)) {
+		s := waiting[partition]
+		err = errors.Join(err, fmt.Errorf("offsets %d to %d%s are still in the pipe, and are not committed: the next run prints them again",
+			s.first, s.last, p.ofPartition(partition)))
+	}
+	return err
 }
 
-func (p *cursorPrinter) reportBrokenPipe(delivered spans) {
+// brokenPipeError names the records that the reader has taken. Most readers have a buffer, which dies with them.
+func (p *cursorPrinter) brokenPipeError(delivered spans) (err error) {
 	if len(delivered) == 0 {
-		p.Warnf("broken pipe: the reader exited before it took a record, so the cursor has not moved")
+		return errors.New("broken pipe: the reader exited before it took a record, so the cursor has not moved")
 	}
 	for _, partition := range slices.Sorted(maps.Keys(delivered)) {
 		s := delivered[partition]
-		p.Warnf("broken pipe: the reader took offsets %d to %d%s and exited, and may not have processed them all. The next run resumes at offset %d.\n"+
-			"Rewind the cursor to the first unprocessed record. This redelivers all of them:\n%s",
-			s.first, s.last, p.ofPartition(partition), s.last+1, p.rewindCommand(partition, s.first))
+		err = errors.Join(err, fmt.Errorf("broken pipe: the reader took offsets %d to %d%s and exited, and may not have processed them all. "+
+			"The next run resumes at offset %d.\nRewind the cursor to the first unprocessed record. This redelivers all of them:\n%s",
+			s.first, s.last, p.ofPartition(partition), s.last+1, p.rewindCommand(partition, s.first)))
 	}
+	return err
 }
 
 func (p *cursorPrinter) rewindCommand(partition uint32, offset uint64) string {

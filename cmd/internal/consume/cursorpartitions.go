@@ -92,7 +92,7 @@ func (p *cursorPrinter) laggingCursors(ctx context.Context) (all []*logv1.Cursor
 
 // isFinished reports, between two calls of stream, whether nothing more is to be printed.
 func (p *cursorPrinter) isFinished(ctx context.Context) bool {
-	return ctx.Err() != nil || p.isBroken || p.isAtLimit()
+	return ctx.Err() != nil || p.isAtLimit()
 }
 
 // topicOf returns the name to which a partition's offsets belong.
@@ -111,12 +111,12 @@ func (p *cursorPrinter) ofPartition(partition uint32) string {
 	return " of " + p.topicOf(partition)
 }
 
-// DescribeTimeout bounds what a warning adds to a read, which works without a leader.
-const DescribeTimeout = 2 * time.Second
+// describeTimeout bounds what a description adds to a read, which works without a leader.
+const describeTimeout = 2 * time.Second
 
 // warnOfKeyOrder warns if a topic, whose partitions are read side by side, has keys. It leaves all errors to the read.
 func (p *cursorPrinter) warnOfKeyOrder(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, DescribeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, describeTimeout)
 	defer cancel()
 	_ = p.leader.Do(ctx, func(ctx context.Context) error {
 		described, err := p.leader.Topic(p.Consumer.Topic).Describe(ctx)

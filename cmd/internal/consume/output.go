@@ -96,17 +96,6 @@ func (o *output) progress() (delivered, waiting spans) {
 	return maps.Clone(o.delivered), waiting
 }
 
-// assumeDelivered counts the lines in the pipe as delivered, and returns all delivered records.
-func (o *output) assumeDelivered() spans {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	for _, l := range o.pending {
-		o.delivered.add(l)
-	}
-	o.pending = nil
-	return maps.Clone(o.delivered)
-}
-
 // countWaiting returns how many lines wait in the pipe.
 func (o *output) countWaiting() int {
 	o.mu.Lock()
