@@ -1,7 +1,9 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"io"
@@ -32,7 +34,8 @@ their retention settings, cursors, queues and jobs, or only the one in -topic.
 The cluster keeps working meanwhile. A proxy reads from the leader; to spare it, give the
 -address of a follower. If the server restarts or is behind, the command waits up to -timeout
 for the next record. It needs the permission consume on each topic. If a topic or a record
-cannot be read, it exits with 1 and writes no file.
+cannot be read, it exits with 1 and writes no file. If a topic is being restored, it writes the
+file without that topic, and exits with 1.
 
 The node keeps the backup's records until it has sent them, even if they are deleted meanwhile.
 That ends if it restarts, its disk is low, output stalls for ten minutes, or an erasure has
@@ -64,15 +67,20 @@ backup -topic orders -from 1000 -to 2000 | zstd >part.zst`,
 				if err != nil {
 					return err
 				}
-				for _, name := range result.BeingRestored {
-					cli.Warn(env, fmt.Sprintf("the backup lacks topic %s, whose restore is unfinished; take another afterwards", name))
-				}
 				_, err = fmt.Fprintf(env.Stderr, "==> Backed up %s of cluster %s in %d batches.\n%s",
 					contentsText(result.Contents), result.Cluster, result.Batches, savedConsumersLine(len(result.Consumers)))
-				return err
+				return cmp.Or(err, checkNoneRestoring(result.BeingRestored))
 			}
 		},
 	}
+}
+
+// checkNoneRestoring returns an error that names the topics which a finished file lacks, if there are any.
+func checkNoneRestoring(topics []string) error {
+	if len(topics) == 0 {
+		return nil
+	}
+	return fmt.Errorf("the file is usable, but lacks the topics whose restore is unfinished: %s. Take another backup afterwards", strings.Join(topics, ", "))
 }
 
 func inspectExportCommand() cli.Command {
@@ -86,10 +94,10 @@ The file holds all topics, or only the topic that -topic names, with their curso
 The command does not change the data directory. For evicted records it needs the bucket's settings.
 
 A node may not know that its newest entries are committed, and the other nodes may have
-more entries. The command prints a summary on stderr. If the cluster is lost, give
--uncommitted. If a record in the range is missing or corrupt, the command exits with 1 and
-writes no usable file. With -accept-damage it writes placeholders instead, and lists what is
-lost, as 'logd recover -accept-damage' does.`,
+more entries. If it leaves out entries with records, it writes the file and exits with 1. If the
+cluster is lost, give -uncommitted. If a record in the range is missing or corrupt, the command
+exits with 1 and writes no usable file. With -accept-damage it writes placeholders instead, and
+lists what is lost, as 'logd recover -accept-damage' does.`,
 		Examples: `inspect export -o records.logd /var/lib/logd/data
 inspect export -topic orders -from 1000 -to 2000 /var/lib/logd/data | zstd >part.zst`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
@@ -122,19 +130,29 @@ func inspectExport(ctx context.Context, env cli.Env, o *inspect.Node, file strin
 	_, err = fmt.Fprintf(env.Stderr, "==> Exported %s of cluster %s in %d batches.\n%s"+
 		"    This node knows the log to be committed up to entry %d; others may have more.\n",
 		contentsText(backup.NewContents(x.Topics, x.Consumers, x.Records)), o.Cluster, x.Batches, savedConsumersLine(len(x.Consumers)), x.Commit)
-	if err == nil && x.Salvage != nil {
-		_, err = fmt.Fprint(env.Stderr, recovery.Report(x.Salvage, o.Dir))
-	} else if err == nil && x.Last > x.Through {
+	gaps := []error{err, checkNoneRestoring(x.BeingRestored)}
+	if x.Salvage != nil {
+		fmt.Fprint(env.Stderr, recovery.Report(x.Salvage, o.Dir))
+	} else if x.Last > x.Through {
 		advice := "If the cluster is lost, export its last leader with -uncommitted."
 		if s.Uncommitted || x.Damaged {
 			advice = "Some are incomplete or corrupt. Another node may have them."
 		}
-		_, err = fmt.Fprintf(env.Stderr, "    The export lacks the entries %d to %d of this node, which may have acknowledged records.\n    %s\n", x.Through+1, x.Last, advice)
+		if x.MayLackRecords && s.To == math.MaxUint64 {
+			gaps = append(gaps, fmt.Errorf("the file is usable, but lacks the entries %d to %d of this node, which may have acknowledged records.\n%s", x.Through+1, x.Last, advice))
+		} else {
+			fmt.Fprintf(env.Stderr, "    The export lacks the entries %d to %d of this node.\n    %s\n", x.Through+1, x.Last, advice)
+		}
 	}
-	if err == nil && o.Diverged != nil {
-		_, err = fmt.Fprintln(env.Stderr, "    This node has diverged, so its records may differ from the cluster's. 'logd inspect list' gives the reason.")
+	if o.Diverged != nil {
+		const finding = "this node has diverged, so its records may differ from the cluster's; 'logd inspect list' gives the reason"
+		if s.AcceptDamage {
+			fmt.Fprintf(env.Stderr, "    Note: %s.\n", finding)
+		} else {
+			gaps = append(gaps, errors.New("the file is usable, but "+finding+". Export another node, or give -accept-damage"))
+		}
 	}
-	return err
+	return errors.Join(gaps...)
 }
 
 func inspectImportCommand() cli.Command {
@@ -147,18 +165,20 @@ topics, records, cursors and queues of a backup with their old offsets. Other no
 join it with empty data directories, and without bootstrap_expect. -name must be the name in the
 node's certificate.
 
-Retention counts from the time when a record was first appended. To keep the records of an
-old backup, give -without-ages, and start the nodes without retain and retain_age.
+Retention counts from the time when a record was first appended. If records are past their
+topic's age, the command makes the directory and exits with 1, unless you give -accept-expired.
+To keep them, give -without-ages, and start the nodes without retain and retain_age.
 
 A backup does not contain what the cluster knew about producers. If a producer retries an old
-batch, the batch is appended again. The command refuses an incomplete or corrupt backup. If
-it fails, no node can start in the new directory, and you can remove it.`,
+batch, the batch is appended again. The backup may be compressed with gzip or zstd. The command
+refuses an incomplete or corrupt one. No node can then start in the new directory, so remove it.`,
 		Examples: `inspect import -i records.logd -name node1 /var/lib/logd/data
 inspect import -name node1 /var/lib/logd/data <records.logd`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			file := fs.String("i", "-", "`file` to read; - is stdin. Default: -")
 			name := fs.String("name", "", "`name` in the node's certificate")
 			withoutAges := fs.Bool("without-ages", false, "do not restore the retention periods of the topics, so that those without a size limit follow the setting retain")
+			acceptsExpired := acceptExpiredFlag(fs)
 			format := cli.FormatFlag(fs)
 			return func(ctx context.Context, args []string) error {
 				switch {
@@ -167,13 +187,13 @@ inspect import -name node1 /var/lib/logd/data <records.logd`,
 				case *name == "":
 					return cli.Usagef("-name is needed: the name in the node's certificate")
 				}
-				return inspectImport(ctx, env, *file, backup.RestoreOptions{DataDir: args[0], Name: *name, WithoutAges: *withoutAges}, *format)
+				return inspectImport(ctx, env, *file, backup.RestoreOptions{DataDir: args[0], Name: *name, WithoutAges: *withoutAges}, *format, *acceptsExpired)
 			}
 		},
 	}
 }
 
-func inspectImport(ctx context.Context, env cli.Env, file string, o backup.RestoreOptions, format cli.Format) error {
+func inspectImport(ctx context.Context, env cli.Env, file string, o backup.RestoreOptions, format cli.Format, acceptsExpired bool) error {
 	in, err := cli.OpenInput(env, file)
 	if err != nil {
 		return err
@@ -189,7 +209,13 @@ func inspectImport(ctx context.Context, env cli.Env, file string, o backup.Resto
 	if err != nil {
 		return err
 	}
-	warnOfExpired(env.Stderr, s.Expired)
+	if err := writeImported(env, s, format); err != nil || acceptsExpired {
+		return err
+	}
+	return checkNoneExpired(s.Expired)
+}
+
+func writeImported(env cli.Env, s backup.Restored, format cli.Format) error {
 	if format == cli.JSON {
 		return cli.WriteJSON(env.Stdout, s)
 	}
@@ -205,21 +231,26 @@ func inspectImport(ctx context.Context, env cli.Env, file string, o backup.Resto
 	if err := cli.WriteFacts(env.Stdout, "Imported", facts); err != nil {
 		return err
 	}
-	_, err = io.WriteString(env.Stderr, kafkaAdvice+joinAdvice)
+	_, err := io.WriteString(env.Stderr, kafkaAdvice+joinAdvice)
 	return err
 }
 
-// warnOfExpired tells the operator about the records that the node will delete when it starts.
-func warnOfExpired(w io.Writer, expired map[string]uint64) {
+func acceptExpiredFlag(fs *flag.FlagSet) *bool {
+	return fs.Bool("accept-expired", false, "succeed although retention will at once delete the records that are past their topic's age")
+}
+
+// checkNoneExpired returns an error that counts the records which the node will delete when it starts, if there are any.
+func checkNoneExpired(expired map[string]uint64) error {
 	if len(expired) == 0 {
-		return
+		return nil
 	}
 	var records uint64
 	for _, n := range expired {
 		records += n
 	}
-	fmt.Fprintf(w, "Warning: %d records are past the ages of their topics, such as %q, and the node will delete them when it starts.\n"+
-		"To keep them, import into an empty directory again, with -without-ages.\n", records, slices.Min(slices.Collect(maps.Keys(expired))))
+	return fmt.Errorf("%d records are past the ages of their topics, such as %q, and the node will delete them when it starts.\n"+
+		"To keep them, import into an empty directory again, with -without-ages. Otherwise start the node: its directory is complete, "+
+		"and -accept-expired skips this check", records, slices.Min(slices.Collect(maps.Keys(expired))))
 }
 
 // isBackup reports whether path names a backup (a file, a pipe, or "-" for stdin) rather than a data directory.

@@ -31,6 +31,9 @@ group list -topic orders -format json`,
 				var groups []*logv1.Group
 				err := connect.ToLeader(ctx, func(ctx context.Context, leader *client.Client) (err error) {
 					groups, err = leader.Groups(ctx, *topic)
+					if err == nil && len(groups) == 0 && *topic != "" {
+						_, err = leader.Topic(*topic).Describe(ctx) // an empty list would hide a misspelt name
+					}
 					return err
 				})
 				if err != nil {

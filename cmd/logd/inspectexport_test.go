@@ -56,7 +56,9 @@ func TestAnExportReportsTheEntriesOfALostSegment(t *testing.T) {
 	dataDir, _ := stoppedNode(t)
 	require.NoError(t, os.Remove(logFile(t, dataDir, "*.off")))
 	require.NoError(t, os.Remove(logFile(t, dataDir, "*.seg")))
-	require.Regexp(t, `lacks the entries 1 to 1\d .*\n.*incomplete or corrupt`, logd(t, "", "inspect", "export", dataDir).stderr)
+	got := logd(t, "", "inspect", "export", dataDir)
+	require.Equal(t, 1, got.code)
+	require.Regexp(t, `lacks the entries 1 to 1\d .*\n.*incomplete or corrupt`, got.stderr)
 }
 
 // The export cannot tell that the last entry is committed: no later entry says so, and an entry without records is not
@@ -64,6 +66,7 @@ func TestAnExportReportsTheEntriesOfALostSegment(t *testing.T) {
 func TestAnExportTakesTheUncommittedEndOnRequest(t *testing.T) {
 	dataDir := agedNode(t)
 	got := logd(t, "", "inspect", "export", dataDir)
+	require.Equal(t, 0, got.code, "no record is missing")
 	require.Contains(t, got.stderr, "with -uncommitted")
 	require.NotContains(t, logd(t, got.stdout, "inspect", "verify", "-").stdout, "1h")
 
@@ -84,17 +87,17 @@ func agedNode(t *testing.T) (dataDir string) {
 	return dataDir
 }
 
-func TestAnImportWarnsOfRecordsPastTheirAge(t *testing.T) {
+func TestAnImportFailsForRecordsPastTheirAge(t *testing.T) {
 	backup := logd(t, "", "inspect", "export", "-uncommitted", agedNode(t)).stdout
 	got := logd(t, backup, "inspect", "import", "-name", "n1", t.TempDir())
 	require.Contains(t, got.stderr, "First stop Kafka's consumers")
-	require.Equal(t, 0, got.code, got.stderr)
+	require.Equal(t, 1, got.code, got.stderr)
 	require.Contains(t, got.stderr, `1 records are past the ages of their topics, such as "default"`)
+	require.Equal(t, 0, logd(t, backup, "inspect", "import", "-accept-expired", "-name", "n1", t.TempDir()).code)
 
 	made := t.TempDir()
 	got = logd(t, backup, "inspect", "import", "-without-ages", "-name", "n1", made)
 	require.Equal(t, 0, got.code, got.stderr)
-	require.NotContains(t, got.stderr, "Warning")
 	runNode(t, made, "", nil, func(r *replica.Replica) {
 		produceTo(t, r, &logv1.Record{Timestamp: time.Now().UnixNano()})
 		topic, err := r.Topics().Find(record.DefaultTopic)

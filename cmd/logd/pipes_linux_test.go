@@ -35,7 +35,7 @@ func TestACursorAndAPipe(t *testing.T) {
 			p, pipe := s.startIntoPipe("consume -topic t -timeout 2m -cursor " + cursor)
 			take(t, pipe, len("a\nb\nc"))
 			require.NoError(t, pipe.Close())
-			p.waitExit(0)
+			p.waitExit(1)
 			require.Regexp(t, `(?s)broken pipe: the reader took offsets 0 to 1 .*logd cursor rewind -topic t -to 0 `, p.stderr.String())
 			require.Equal(t, "c\nd\n", s.ok("consume -topic t -n 2 -cursor "+cursor))
 		}
@@ -46,7 +46,7 @@ func TestACursorAndAPipe(t *testing.T) {
 		_, err := pipe.Read(make([]byte, 4096))
 		require.NoError(t, err)
 		require.NoError(t, pipe.Close())
-		p.waitExit(0)
+		p.waitExit(1)
 		require.Contains(t, p.stderr.String(), "took offsets 0 to 2 ")
 	})
 	user.run("a crash leaves the records in the pipe uncommitted", func(t *testing.T, s shell) {
@@ -81,7 +81,7 @@ func TestACursorAndAPipe(t *testing.T) {
 		s.ok("produce -topic hung unread")
 		require.Equal(t, "unread\n", s.ok(consume+" -take-over"))
 		require.NoError(t, pipe.Close())
-		owner.waitExit(0)
+		owner.waitExit(1)
 	})
 	user.run("the reader takes everything", func(t *testing.T, s shell) {
 		p, pipe := s.startIntoPipe("consume -topic t -timeout 2m -cursor all")
@@ -91,30 +91,44 @@ func TestACursorAndAPipe(t *testing.T) {
 		require.Empty(t, p.stderr.String()+s.ok("consume -topic t -cursor all"))
 	})
 	user.run("the reader waits for the command to exit", func(t *testing.T, s shell) {
-		p, pipe := s.startIntoPipe("consume -topic t -timeout 10s -cursor late")
-		p.waitExit(0)
+		p, _ := s.startIntoPipe("consume -topic t -timeout 5s -cursor late")
+		p.waitExit(1)
+		require.Contains(t, p.stderr.String(), "offsets 0 to 2 are still in the pipe, and are not committed")
+		require.Equal(t, "a\nb\nc\nd\n", s.ok("consume -topic t -cursor late"))
+	})
+	user.run("the reader is slower than the default timeout", func(t *testing.T, s shell) {
+		if testing.Short() {
+			t.Skip("the default timeout is 15 s")
+		}
+		p, pipe := s.startIntoPipe("consume -topic t -cursor slow")
+		p.waitOutput("waiting for the reader")
+		require.Regexp(t, `slow +0 `, s.ok("cursor list"))
 		take(t, pipe, len("a\nb\nc\nd\n"))
-		require.Contains(t, p.stderr.String(), "offsets 0 to 3 are still in the pipe")
-		require.Empty(t, s.ok("consume -topic t -cursor late"))
+		p.waitExit(0)
+		require.Empty(t, s.ok("consume -topic t -cursor slow"))
 	})
 }
 
-func TestProduceWarnsOfIgnoredInput(t *testing.T) {
-	for script, want := range map[string]struct{ records, warning string }{
-		`"$0" produce orders <file`:                             {"orders\n", "write -topic orders"},
-		`cat file | "$0" produce orders`:                        {"orders\n", "write -topic orders"},
-		`mkfifo idle; "$0" produce orders <>idle`:               {"orders\n", "write -topic orders"},
-		`"$0" produce orders </dev/null`:                        {"orders\n", "^$"},
-		`"$0" produce -file - <file`:                            {"1\n2\n\n", "^$"},
-		`while read x; do "$0" produce $x; done <file`:          {"1\n2\n", "^$"},
-		`cat file | while read x; do "$0" produce "a $x"; done`: {"a 1\na 2\n", "add </dev/null"},
+func TestProduceFailsForInputThatItWouldDrop(t *testing.T) {
+	for script, want := range map[string]struct {
+		code             int
+		records, message string
+	}{
+		`"$0" produce orders <file`:                                    {2, "", "write -topic orders"},
+		`cat file | "$0" produce orders`:                               {2, "", "write -topic orders"},
+		`mkfifo idle; "$0" produce orders <>idle`:                      {0, "orders\n", "add </dev/null"},
+		`"$0" produce orders </dev/null`:                               {0, "orders\n", "^$"},
+		`"$0" produce -file - <file`:                                   {0, "1\n2\n\n", "^$"},
+		`while read x; do "$0" produce $x; done <file`:                 {0, "1\n2\n", "^$"},
+		`cat file | while read x; do "$0" produce "a $x"; done`:        {0, "a 1\na 2\n", "add </dev/null"},
+		`cat file | while read x; do "$0" produce $x </dev/null; done`: {0, "1\n2\n", "^$"},
 	} {
 		_, addr := startLog(t)
 		s := shell{t, []string{"LOGD_ADDR=" + addr}}
 		p := s.prepare("")
 		p.Path, p.Args = "/bin/sh", []string{"sh", "-c", "seq 2 >file; " + script, p.Path}
-		p.start().waitExit(0)
-		require.Regexp(t, want.warning, p.stderr.String(), script)
+		p.start().waitExit(want.code)
+		require.Regexp(t, want.message, p.stderr.String(), script)
 		require.Equal(t, want.records, s.ok("consume"), script)
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/logd-io/logd/cmd/internal/produce"
 	"github.com/logd-io/logd/internal/base/syntax"
+	"github.com/logd-io/logd/internal/base/wait"
 	"github.com/logd-io/logd/internal/clients/cli"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -90,6 +91,12 @@ produce -topic orders -expected-offset 42 paid shipped`,
 				if err := input.check(fs, values); err != nil {
 					return err
 				}
+				stdin := cli.InputStream(env.Stdin)
+				isLikeTopic := *topic == "" && len(values) == 1 && record.CheckTopic(values[0]) == nil
+				if isLikeTopic && hasUnreadInput(ctx, stdin, inputPatience) {
+					return cli.Usagef("nothing was appended: %q would be a record's value, and standard input would stay unread. "+
+						"To append the input, write -topic %[1]s; to append that value, add -topic default or </dev/null", values[0])
+				}
 				leader, err := connect.FindLeader(ctx)
 				if cli.IsSet(fs, "key") && !cli.IsSet(fs, "cert") && err != nil {
 					err = fmt.Errorf("%w; to set the key of records, use -record-key", err)
@@ -113,7 +120,7 @@ produce -topic orders -expected-offset 42 paid shipped`,
 					}
 				}
 				if len(values)+len(input.files) > 0 && !slices.Contains(input.files, "-") {
-					defer warnOfIgnoredInput(env, *topic, values) // by then, the writer of a pipe has had time to begin
+					defer warnOfIgnoredInput(ctx, env, isLikeTopic) // by then, the writer of a pipe has had time to begin
 				}
 				target := produce.Target{Topic: *topic, Due: due.Due, Timeout: connect.Timeout}
 				if cli.IsSet(fs, "expected-offset") {
@@ -209,7 +216,7 @@ func bindTable(fs *flag.FlagSet, table *produce.Table) {
 		table.Columns = strings.Split(s, ",")
 		return nil
 	})
-	fs.Uint64Var(&table.StartLine, "csv-start-line", 1, "`number` of the line at which -input csv begins, after a title. Default: 1")
+	fs.Uint64Var(&table.StartLine, "csv-start-line", 0, "`number` of the line at which -input csv begins, after a title. It also confirms a header\nthat looks like data. Default: 1")
 }
 
 func headerFlag(fs *flag.FlagSet, headers *[]*logv1.Header) {
@@ -256,20 +263,29 @@ func (in *produceInput) check(fs *flag.FlagSet, values []string) error {
 	return cli.Excludes(fs, "key-separator", "key-field", "time-field", "id-field", "due-field")
 }
 
-// warnOfIgnoredInput warns if standard input seems to be meant for this command, which has not read it. It must not
-// read to find out, since the input may belong to a loop around the command.
-func warnOfIgnoredInput(env cli.Env, topic string, values []string) {
+// inputPatience is how long the writer of a pipe gets for its first byte. Many programs inherit a pipe to which nobody writes.
+const inputPatience = time.Second
+
+// hasUnreadInput reports whether input waits that seems to be meant for this command. It must not read to find out, since the
+// input may belong to a loop around the command.
+func hasUnreadInput(ctx context.Context, stdin cli.Stream, patience time.Duration) bool {
+	if offset, size := stdin.Position(); !stdin.IsPipe() {
+		return offset == 0 && size > 0 // a loop has already read from its file
+	}
+	for end := time.Now().Add(patience); ; {
+		pipe := stdin.Pipe()
+		if pipe.Unread > 0 || pipe.Closed || !time.Now().Before(end) || wait.Sleep(ctx, 5*time.Millisecond) != nil {
+			return pipe.Unread > 0
+		}
+	}
+}
+
+// warnOfIgnoredInput is for input that may belong to a loop around the command, or that may never come.
+func warnOfIgnoredInput(ctx context.Context, env cli.Env, isLikeTopic bool) {
 	stdin := cli.InputStream(env.Stdin)
-	offset, size := stdin.Position()
-	pipe := stdin.Pipe()
-	hasInput := offset == 0 && size > 0 || pipe.Unread > 0 // a loop has already read from its file
-	isLikeTopic := topic == "" && len(values) == 1 && record.CheckTopic(values[0]) == nil
-	mayGetInput := stdin.IsPipe() && !pipe.Closed
-	switch {
-	case isLikeTopic && (hasInput || mayGetInput):
-		warnf(env)("standard input was ignored: %q is a record's value, not a topic. To append the input, write -topic %[1]s; to hide this warning, add </dev/null", values[0])
-	case hasInput:
-		warnf(env)("standard input was ignored, since the command has values or -file. To append the input, leave them out; to hide this warning, add </dev/null")
+	if hasUnreadInput(ctx, stdin, 0) || isLikeTopic && stdin.IsPipe() && !stdin.Pipe().Closed {
+		warnf(env)("standard input stays unread, since the command has values or -file. To append the input, leave them out, " +
+			"and name the topic with -topic; to hide this warning, add </dev/null")
 	}
 }
 

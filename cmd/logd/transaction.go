@@ -95,11 +95,12 @@ transaction list -topic orders -format json`,
 				if err != nil {
 					return err
 				}
-				if open.GetMore() > 0 {
-					fmt.Fprintf(env.Stderr, "%d newer transactions are left out; narrow the list with -topic.\n", open.GetMore())
-				}
 				header := []string{"TRANSACTIONAL ID", "AGE", "TIMEOUT", "HOLDS"}
-				return cli.WriteList(env.Stdout, *format, open.GetTransactions(), newTransactionJSON, header, transactionJSON.row)
+				err = cli.WriteList(env.Stdout, *format, open.GetTransactions(), newTransactionJSON, header, transactionJSON.row)
+				if err == nil && open.GetMore() > 0 {
+					return fmt.Errorf("the list lacks %d newer transactions; narrow it with -topic", open.GetMore())
+				}
+				return err
 			}
 		},
 	}

@@ -22,7 +22,7 @@ import (
 type Table struct {
 	Separator string   // empty: the first row tells
 	Columns   []string // nil: the first row names them
-	StartLine uint64   // the lines before it are ignored
+	StartLine uint64   // the lines before it are ignored; 0: the user has not said where the table begins
 }
 
 const titleAdvice = "if a title precedes the table, use -csv-start-line"
@@ -189,7 +189,7 @@ func checkIsTable(head []byte) error {
 	return nil
 }
 
-// checkHeader refuses, or warns of, a first row that does not seem to name the columns.
+// checkHeader refuses a first row that does not seem to name the columns.
 func (t *tableReader) checkHeader(row []byte) error {
 	switch err := checkIsTable(row); {
 	case err != nil:
@@ -199,8 +199,10 @@ func (t *tableReader) checkHeader(row []byte) error {
 	case len(t.header) > 1 && !slices.ContainsFunc(t.header[1:], hasText):
 		return fmt.Errorf("the header names only the first of %d columns: %s; if it has no header, use -csv-columns", len(t.header), titleAdvice)
 	}
-	if i := slices.IndexFunc(t.header, likeNumber.MatchString); i >= 0 {
-		t.parser.Warnf("line %d is taken for the header, but %.40q looks like data: if the table has no header, use -csv-columns", t.rows.line, t.header[i])
+	if i := slices.IndexFunc(t.header, likeNumber.MatchString); i >= 0 && t.parser.Table.StartLine == 0 {
+		// As a header, the row would be lost, and its cells would name the fields of all others.
+		return fmt.Errorf("%.40q looks like data, and not like a column's name: if the table has no header, use -csv-columns; "+
+			"if this is its header, confirm that with -csv-start-line=%d", t.header[i], t.rows.line)
 	}
 	return nil
 }

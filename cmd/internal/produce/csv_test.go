@@ -37,6 +37,8 @@ func TestCSV(t *testing.T) {
 		"a padded title":        {plain, "Orders,\na,b\n1,2", "", "-csv-start-line"},
 		"a skipped title":       {with(Table{StartLine: 3}), "\"Orders\r\nof May\r\na,b\r\n1,2", row, ""},
 		"no header":             {plain, "1,x\n", "", "-csv-columns"},
+		"no header, and more":   {plain, "1,x\n2,y\n", "", "-csv-start-line=1"},
+		"a confirmed header":    {with(Table{StartLine: 1}), "a,2024\n1,2", `={"a":"1","2024":"2"};`, ""},
 		"named columns":         {with(Table{Columns: []string{"a", "b"}}), "1,5;2,5", `={"a":"1,5","b":"2,5"};`, ""},
 		"concatenated":          {plain, "a,b\n1,2\n\ufeffa,b\n1,2\na,b\n", row + row, "line 3 repeats the header"},
 		"other columns":         {plain, "a,b\n1,2\n\ufeffb,a\n2,1", row, "line 3: a byte-order mark"},

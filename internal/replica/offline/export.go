@@ -9,6 +9,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/logd-io/logd/internal/replica/export"
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/store/datadir"
@@ -28,6 +30,9 @@ type ExportResult struct {
 	Last      uint64   // the last entry of which the directory has any evidence, corrupt or not
 	Damaged   bool     // entries after Commit are corrupt or missing
 	Salvage   *Salvage // with AcceptDamage: what the whole node has lost
+
+	MayLackRecords bool     // an entry after Through has records, or is corrupt or missing
+	BeingRestored  []string // the selected topics that are left out, because their restore is unfinished
 }
 
 // Selection says what to export.
@@ -66,7 +71,27 @@ func (o *Node) Export(w io.Writer, s Selection, progress func(index, last uint64
 	if err == nil {
 		err = x.write(w)
 	}
+	if err == nil && x.Salvage == nil && x.Last > x.Through {
+		x.MayLackRecords, err = o.mayHaveRecords(x.Through+1, x.Last)
+	}
 	return x.ExportResult, err
+}
+
+// mayHaveRecords reports false only if all entries from first to last are intact, and none has a record.
+func (o *Node) mayHaveRecords(first, last uint64) (bool, error) {
+	var without uint64
+	err := o.Store.Log.Frames(first, func(f *commitlog.Frame) error {
+		hasRecords := f.Damaged
+		if !f.Damaged && raft.LogType(f.Type) == raft.LogCommand && !entry.IsControl(f.Data) {
+			err := entry.BatchesAsStored(f.Data, func(b *entry.Batch) { hasRecords = hasRecords || b.Count > 0 })
+			hasRecords = hasRecords || err != nil
+		}
+		if !hasRecords && first <= f.Index && f.Index <= last {
+			without++
+		}
+		return nil
+	})
+	return without < last-first+1, err
 }
 
 // exporter is one run of Export.
@@ -92,6 +117,15 @@ func (x *exporter) plan(scope export.Scope, from, to record.Offset) error {
 	m := x.records.m
 	links := m.Links()
 	x.topics = slices.DeleteFunc(x.node.topicsOf(m), func(t Topic) bool { return !x.selection.has(t.Name) || t.IsPartlyRestored(links) })
+	for _, l := range links {
+		if !l.IsRestore || l.State != entry.Follow || !x.selection.has(l.Patterns[0]) {
+			continue
+		}
+		// A topic that is about to be replaced is still there.
+		if !slices.ContainsFunc(x.topics, func(t Topic) bool { return t.Name == l.Patterns[0] }) {
+			x.BeingRestored = append(x.BeingRestored, l.Patterns[0])
+		}
+	}
 	if len(x.topics) == 0 {
 		return errors.Join(fmt.Errorf("this node knows no topic %q", scope), corruption)
 	}

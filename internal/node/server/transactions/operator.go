@@ -3,6 +3,7 @@ package transactions
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	"github.com/logd-io/logd/internal/node/server/call"
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/machine"
+	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -60,6 +62,12 @@ func (svc *Service) List(ctx context.Context, req *logv1.ListTransactionsRequest
 	checkLoads, err := svc.confirm(ctx)
 	if err != nil {
 		return nil, err
+	}
+	// An empty list would say that nothing holds the readers of a misspelt topic.
+	if row, _ := record.ResolveTopic(req.GetTopic()); row != "" {
+		if _, err := svc.Catalog.Find(row); errors.Is(err, catalog.ErrNotFound) {
+			return nil, apierr.TopicNotFound{Topic: req.GetTopic()}
+		}
 	}
 	open, err := svc.openTransactions(checkLoads)
 	if err != nil {
