@@ -134,7 +134,7 @@ func TestATickWaitsWhileItCannotBeAppended(t *testing.T) {
 		kept := record.TopicConfig{KeepUnfinished: true, RetainSize: 1 << 20}
 		l.apply(entry.ChangeTopic(entry.TopicChange{Op: entry.Update, Name: "orders", Config: kept, Fields: kept.NonZero()}))
 		l.apply(entry.ChangeKeep(entry.Keep{Op: entry.SetFull, Topic: "orders", Config: kept}))
-		require.ErrorContains(t, tickWithoutEntry(), "retain_size")
+		require.ErrorContains(t, tickWithoutEntry(), "the topic is full")
 		l.apply(entry.ChangeKeep(entry.Keep{Op: entry.ClearFull, Topic: "orders"}))
 		l.tickAfter(0, "00:02:00")
 

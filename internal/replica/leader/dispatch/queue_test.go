@@ -90,6 +90,7 @@ func TestDeadLettersSayWhy(t *testing.T) {
 		require.Equal(t, machine.InUse, l.changeTopic(entry.Delete, "orders.dead"))
 		require.NoError(t, l.change(mail, dispatch.Change{Op: entry.Remove}))
 		require.Equal(t, machine.Accepted, l.changeTopic(entry.Delete, "orders.dead"))
+		l.set(0, record.QueueConfig{})
 		l.receive(all, "0/1 1/1 2/1")
 		_, _, err := l.d.Ack(l.ctx, mail, dispatch.Ack{Receipts: r})
 		l.requireRefused(machine.Moved, err)

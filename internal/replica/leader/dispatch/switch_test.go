@@ -233,7 +233,7 @@ func TestSkippedJobsOfFormat2StaySkipped(t *testing.T) {
 		l.fill(4)
 		l.fill(1)
 		old.commit(old.mark(record.Done, 1, 1), machine.Accepted)
-		l.deleteBelow(4)
+		l.apply(entry.SetLowest(4))
 		old.commit(old.mark(record.Skip, 4, 0), machine.Accepted)
 		old.upgrade()
 

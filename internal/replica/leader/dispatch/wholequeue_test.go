@@ -372,7 +372,11 @@ func TestAWholeQueueLeavesNoPartitionOut(t *testing.T) {
 		l.d.AllowImplicitQueues(true)
 		require.NoError(t, l.changeAll(dispatch.Change{Op: entry.Remove}))
 		require.NoError(t, l.change(mailIn(0), dispatch.Change{Op: entry.Ensure}))
-		l.take(anyJob, "1/0")
+		require.Contains(t, <-l.poll(mail), `of topic "orders:1": `+machine.NoConsumer.String(), "there it stays deleted")
+
+		crm := record.Consumer{Topic: "orders", Name: "crm", Queue: true}
+		require.NoError(t, l.change(crm, dispatch.Change{Op: entry.Ensure}))
+		require.Equal(t, "1/0", <-l.poll(crm))
 	})
 }
 
