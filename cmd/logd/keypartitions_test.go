@@ -51,6 +51,7 @@ func TestKeyListNamesEveryDoubtfulKey(t *testing.T) {
 	}
 	require.Contains(t, user.exitsWith(1, "key list -format json -topic t").stderr, `{"key":{"text":"bob"},"partitions":[0,1]}`)
 	require.Contains(t, user.exitsWith(1, "key get -topic t bob").stderr, "in t:1")
+	require.Equal(t, "a\nd\n", user.exitsWith(1, "key get -topic t ann bob dan").stdout)
 	require.Equal(t, "dan\n", user.ok("key list -prefix d -topic t"))
 
 	user.ok("key delete -topic t ann")

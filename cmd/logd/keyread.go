@@ -154,15 +154,21 @@ func (c *keyRead) getMany(ctx context.Context, args []string) error {
 	})
 }
 
-// showNewest shows the keys that exist, and then fails if any does not.
+// showNewest shows the keys that exist, and then fails if any does not, or is doubtful.
 func (c *keyRead) showNewest(ctx context.Context, topic *client.Topic, keys []string, show showRecord) error {
-	var notFound error
+	var notFound, doubtful error
 	for done := 0; done < len(keys); {
 		rest := topic.Keys(keys[done:]...)
 		if !*c.isStale {
 			rest = rest.Linearizable()
 		}
 		records, more, err := rest.Find(ctx)
+		if apierr.ReasonOf(err) == apierr.ReasonPartitioned {
+			warnf(c.env)("key %.200q cannot be read", keys[done])
+			doubtful = cmp.Or(doubtful, err)
+			done++
+			continue
+		}
 		if err != nil {
 			return err
 		}
@@ -179,7 +185,7 @@ func (c *keyRead) showNewest(ctx context.Context, topic *client.Topic, keys []st
 		}
 		done += len(records)
 	}
-	return notFound
+	return cmp.Or(doubtful, notFound)
 }
 
 // print applies -timeout to each record, and not to the reader of the output.

@@ -65,9 +65,9 @@ func (c topicCall) trim(ctx context.Context, args []string, before string, ask b
 	}
 	hasPartitionedKeys := t.GetPartitions() > 1 && t.GetKeys() != logv1.KeyMode_KEY_MODE_UNSPECIFIED
 	if hasPartitionedKeys && offset > t.GetLowest() {
-		warnf(c.env)("if this trim deletes a key's newest record and another partition has an older value, that value "+
-			"becomes doubtful. Reading it by the name %[1]s then gets PARTITIONED, until you write or delete its key again. If the record "+
-			"is a tombstone, that also stops streams and cursors. 'logd key list -topic %[1]s' names such keys", record.BaseTopic(t.GetName()))
+		warnf(c.env)("if this trim deletes a key's newest value and another partition has an older value, that value "+
+			"becomes doubtful. Reading it by the name %[1]s then gets PARTITIONED, until you write or delete its key again. "+
+			"'logd key list -topic %[1]s' names such keys", record.BaseTopic(t.GetName()))
 	}
 	mayDeletePinned := offset > 0 && t.GetKeepUnfinished() // pinned jobs lie below the lowest offset
 	if ask && (offset > t.GetLowest() || mayDeletePinned) {
