@@ -74,9 +74,7 @@ func TestEraseCoversAllPartitions(t *testing.T) {
 		user.ok("produce -key-separator : ann:secret-a bob:secret-b cy:secret-c di:secret-d -topic", partition)
 		q := conn.Topic(partition).Queue("q")
 		giveUpJobs(t, q, 4)
-		_, err := q.Redrive(t.Context(), 1)
-		require.NoError(t, err)
-		require.EqualValues(t, 4, receiveJob(t, q).GetRecord().GetOffset())
+		user.ok("produce -record-key ann -header logd-only-queue=orders/q secret-a -topic", partition) // as a redrive of v0.5.0 left it
 	}
 
 	require.Regexp(t, `(?s)2 records of topic orders:0:.*orders:0.dead.*2 records of topic orders:10:.*orders:10.dead.*-tombstone-age 1s orders\n`,
