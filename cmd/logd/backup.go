@@ -177,6 +177,7 @@ inspect import -name node1 /var/lib/logd/data <records.logd`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			file := fs.String("i", "-", "`file` to read; - is stdin. Default: -")
 			name := fs.String("name", "", "`name` in the node's certificate")
+			jumpTo := gapFlag(fs)
 			withoutAges := fs.Bool("without-ages", false, "do not restore the retention periods of the topics, so that those without a size limit follow the setting retain")
 			acceptsExpired := acceptExpiredFlag(fs)
 			format := cli.FormatFlag(fs)
@@ -187,7 +188,7 @@ inspect import -name node1 /var/lib/logd/data <records.logd`,
 				case *name == "":
 					return cli.Usagef("-name is needed: the name in the node's certificate")
 				}
-				return inspectImport(ctx, env, *file, backup.RestoreOptions{DataDir: args[0], Name: *name, WithoutAges: *withoutAges}, *format, *acceptsExpired)
+				return inspectImport(ctx, env, *file, backup.RestoreOptions{DataDir: args[0], Name: *name, JumpTo: jumpTo(), WithoutAges: *withoutAges}, *format, *acceptsExpired)
 			}
 		},
 	}
@@ -224,6 +225,7 @@ func writeImported(env cli.Env, s backup.Restored, format cli.Format) error {
 		{Name: "Node", Value: s.NodeID},
 		{Name: "Cluster", Value: s.Cluster + " (new)"},
 		{Name: "Records", Value: strings.TrimPrefix(contentsText(s.Contents), "the records ")},
+		nextOffsetFact(s.JumpTo),
 	}
 	if n := len(s.Consumers); n > 0 {
 		facts = append(facts, cli.Fact{Name: "Cursors and Queues", Value: fmt.Sprint(n)})
@@ -231,7 +233,7 @@ func writeImported(env cli.Env, s backup.Restored, format cli.Format) error {
 	if err := cli.WriteFacts(env.Stdout, "Imported", facts); err != nil {
 		return err
 	}
-	_, err := io.WriteString(env.Stderr, kafkaAdvice+joinAdvice)
+	_, err := io.WriteString(env.Stderr, joinAdvice)
 	return err
 }
 

@@ -22,10 +22,6 @@ func positionWord(hasTopics bool) string {
 // nextColumn returns the heading of the table column that shows the next position of the whole log.
 func nextColumn(hasTopics bool) string { return "NEXT " + strings.ToUpper(positionWord(hasTopics)) }
 
-// kafkaAdvice is the first step after an import, a restore or a rebuild. The new cluster gives the offsets of lost records to
-// new ones, and Kafka's protocol cannot tell a running consumer that its position belongs to another cluster.
-const kafkaAdvice = "    First stop Kafka's consumers, before this node starts. One that keeps running may skip new records, since they reuse the offsets of lost ones.\n"
-
 // joinAdvice explains how to add nodes to a single-node cluster. Empty nodes that still have bootstrap_expect could
 // find each other first, and bootstrap a second cluster.
 const joinAdvice = "    If there are other nodes, remove their bootstrap_expect, or they may begin a second cluster. Move their data aside, and start them empty: they join this one.\n"

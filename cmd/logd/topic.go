@@ -284,7 +284,7 @@ func (c topicCall) delete(ctx context.Context, args []string, ask bool) error {
 		return topiclist.ProtectedError(t.GetName(), "deleting it")
 	}
 	if ask {
-		warning := fmt.Sprintf("This deletes topic %s and its %d records permanently.%s", t.GetName(), t.GetNext()-t.GetLowest(), consumers.text())
+		warning := fmt.Sprintf("This deletes topic %s and its %d records permanently.%s", t.GetName(), apiconf.Records(t), consumers.text())
 		if err := confirm(c.env, *c.format, warning, t.GetName()); err != nil {
 			return err
 		}
@@ -312,6 +312,7 @@ type (
 		ID        uint64    `json:"id"`
 		Lowest    uint64    `json:"lowest_offset"`
 		Next      uint64    `json:"next_offset"`
+		InGaps    uint64    `json:"gap_offsets,omitempty"`
 		Bytes     uint64    `json:"bytes"`
 		Stored    uint64    `json:"stored_bytes"`
 		Held      uint64    `json:"held_bytes"`
@@ -338,7 +339,7 @@ type (
 func newTopicJSON(t *logv1.Topic) *topicJSON {
 	s := &topicJSON{
 		Name: t.GetName(), ID: t.GetId(), Lowest: t.GetLowest(), Next: t.GetNext(), Pinned: t.GetPinnedJobs(), Indexing: t.GetIndexing(),
-		Undecided: t.GetUndecided(), Protected: t.GetProtected(), Restoring: t.GetRestoring(),
+		InGaps: t.GetGapOffsets(), Undecided: t.GetUndecided(), Protected: t.GetProtected(), Restoring: t.GetRestoring(),
 		Bytes: t.GetBytes(), Stored: cmp.Or(t.GetStoredBytes(), t.GetBytes()), Held: t.GetHeldBytes(), Properties: topicconfig.New(apiconf.FromTopic(t)),
 		Cursors: t.GetCursors(), Queues: t.GetQueues(),
 	}
@@ -412,8 +413,11 @@ func writeTopic(w io.Writer, format cli.Format, title string, t *logv1.Topic, pa
 		settings = append(settings, cli.Fact{Name: "Indexing", Value: "in progress; until it ends, reads by key are slow and conditions wait"})
 	}
 	offsets := fmt.Sprintf("[%d, %d)", s.Lowest, s.Next)
+	if s.InGaps > 0 {
+		offsets += fmt.Sprintf(", of which %d lie outside gaps", s.Next-s.Lowest-s.InGaps)
+	}
 	if topiclist.IsSum(t) {
-		offsets = fmt.Sprintf("%d in all partitions", s.Next-s.Lowest)
+		offsets = fmt.Sprintf("%d in all partitions", s.Next-s.Lowest-s.InGaps)
 	}
 	err := cli.WriteFacts(w, title+" "+s.Name, slices.Concat([]cli.Fact{
 		{Name: "ID", Value: fmt.Sprint(s.ID)},

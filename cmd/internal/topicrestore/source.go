@@ -148,7 +148,7 @@ func (j *job) importSelected(ctx context.Context, x *export.Reader, whole export
 	}
 	progress := cli.ShowCounter(j.env, "importing", "records")
 	defer progress.Stop()
-	im := offline.Import{FS: vfs.OS{}, Home: j.nodeFile(dataDir), Dir: datadir.Subdir, Name: nodeName, Cluster: j.dir.state.Peer}
+	im := offline.Import{FS: vfs.OS{}, Home: j.nodeFile(dataDir), Dir: datadir.Subdir, Name: nodeName, Cluster: j.dir.state.Peer, JumpTo: j.jumpOfImport(&selected)}
 	im.Progress = func(records uint64) error {
 		progress.Store(records)
 		return nil
@@ -221,6 +221,7 @@ func copyExport(ctx context.Context, w io.Writer, x *export.Reader, h export.Hea
 		if b.Topic == "" {
 			continue
 		}
+		readdress(b, rename)
 		if err := out.Batch(b); err != nil {
 			return err
 		}

@@ -152,6 +152,7 @@ func (x *exporter) plan(scope export.Scope, from, to record.Offset) error {
 			saved.First = min(t.Pins.From, t.Next)
 			saved.Floor = min(t.Pins.To, t.Next)
 		}
+		saved.Gaps = t.Gaps().Within(saved.First, saved.Next)
 		if saved.First < saved.Next { // otherwise older programs can read the export
 			saved.LargestPart = t.LargestPart
 		}
