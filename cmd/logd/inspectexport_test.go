@@ -90,7 +90,7 @@ func agedNode(t *testing.T) (dataDir string) {
 func TestAnImportFailsForRecordsPastTheirAge(t *testing.T) {
 	backup := logd(t, "", "inspect", "export", "-uncommitted", agedNode(t)).stdout
 	got := logd(t, backup, "inspect", "import", "-name", "n1", t.TempDir())
-	require.Contains(t, got.stderr, "First stop Kafka's consumers")
+	require.Regexp(t, `Next Offsets\W+at least \d{15} `, got.stdout)
 	require.Equal(t, 1, got.code, got.stderr)
 	require.Contains(t, got.stderr, `1 records are past the ages of their topics, such as "default"`)
 	require.Equal(t, 0, logd(t, backup, "inspect", "import", "-accept-expired", "-name", "n1", t.TempDir()).code)
