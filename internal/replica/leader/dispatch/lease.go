@@ -30,6 +30,7 @@ type lease struct {
 	isDelivered bool
 	isEnding    bool // its end was proposed, and until is the time to propose that again
 	isFinishing bool // its Done is in flight
+	isOversized bool // its record exceeds what a gRPC client takes by default
 }
 
 func (l *lease) isLive(now time.Time) bool {
@@ -121,6 +122,9 @@ func (r *round) expiry(j *jobs.Job, l *lease) record.Mark {
 		m.Action = record.Fail
 		m.Expired = true
 		m.Reason = "the lease expired"
+		if l.isOversized { // its worker may have seen only an error of gRPC, without the job
+			m.Reason += "; the record exceeds 4 MiB, so its worker must raise gRPC's limit for received messages to 16 MiB"
+		}
 		m.Time = r.dueIn(r.backoff(&m))
 	}
 	return m

@@ -335,6 +335,8 @@ func (p *pick) handOut(ctx context.Context) error {
 			// Only the first delivery starts the lease. Otherwise a job that keeps crashing a named worker would never
 			// expire.
 			p.grant(l, now)
+			const grpcDefaultLimit = 4 << 20
+			l.isOversized = len(d.Record) > grpcDefaultLimit
 		}
 		d.Lease = l.until.Sub(now)
 		d.lease = nil
