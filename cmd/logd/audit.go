@@ -49,7 +49,7 @@ func auditVerifyCommand() cli.Command {
 		Args:     "<dir>",
 		Long: `Checks the digests in the directory against -head, and each record against its digest. A record
 that is absent or erased must be listed in -erased, or have expired: it is gone from the topic's
-start, and past the retention period in its digest, or a longer one that a later digest has found.
+start, and past the retention period in its digest, or a longer one that the topic has got since.
 Otherwise the command names the offsets, and exits with 1.
 
 The records come from -topic, which may be a restored or mirrored copy. Or they come from -i, the
@@ -157,8 +157,8 @@ func (c auditCall) verify(compare func() (*audit.Report, error)) error {
 		return err
 	}
 	if report.IsAgeRaised {
-		warnf(c.env)("topic %s has a longer retention period than its digests, so a record that was trimmed since the raise can pass as expired; "+
-			"run 'logd audit digest' now, and verify with its head from then on", report.Topic)
+		warnf(c.env)("topic %s has a longer retention period than its digests, and is a copy or was in format 5 at the raise, so a record that was "+
+			"trimmed since can pass as expired; run 'logd audit digest' now, and verify with its head from then on", report.Topic)
 	}
 	if report.Removed.Count+report.Undigested.Count > 0 {
 		err = fmt.Errorf("%w; list approved erasures in -erased", err)

@@ -23,13 +23,7 @@ func TestRecordsThatGoUnderAHoldDoNotVerifyAsExpired(t *testing.T) {
 		s.ok("topic set -retain-age 7y", topic)
 		return s.ok(beforeHold)
 	})
-	require.Contains(t, s.exitsWith(0, beforeHold).stderr, "longer retention period than its digests")
-	savedOnWindows := "\ufeff" + strings.ReplaceAll(s.ok("audit digest -topic", partition, dir), "\n", "\r\n")
-	verifyHold := func(code int, more ...string) string {
-		return s.exitsWith(code, "audit verify -topic "+partition, append(more, "-head", savedOnWindows, dir)...).stderr
-	}
-	require.Empty(t, verifyHold(0))
-
+	require.Empty(t, s.exitsWith(0, beforeHold).stderr)
 	s.ok("topic create -retain-age 3s clock")
 	s.ok("produce -topic clock tick")
 	s.waitOutput("consume -topic clock", `^$`) // the held records are past their former age too
@@ -38,6 +32,11 @@ func TestRecordsThatGoUnderAHoldDoNotVerifyAsExpired(t *testing.T) {
 	require.Contains(t, s.exitsWith(1, beforeHold).stderr, "removed: 0;")
 
 	s.ok("topic trim -before 2", partition)
+	require.Contains(t, s.exitsWith(1, beforeHold).stderr, "removed: 0-1;", "no digest has found the hold yet")
+	savedOnWindows := "\ufeff" + strings.ReplaceAll(s.ok("audit digest -topic", partition, dir), "\n", "\r\n")
+	verifyHold := func(code int, more ...string) string {
+		return s.exitsWith(code, "audit verify -topic "+partition, append(more, "-head", savedOnWindows, dir)...).stderr
+	}
 	require.Contains(t, verifyHold(1), "removed: 0-1;")
 	verifyHold(0, "-erased", "\ufeff0\r\n1\r\n")
 }

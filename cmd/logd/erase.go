@@ -15,6 +15,7 @@ import (
 	"github.com/logd-io/logd/internal/base/syntax"
 	"github.com/logd-io/logd/internal/clients/cli"
 	"github.com/logd-io/logd/internal/clients/erase"
+	"github.com/logd-io/logd/internal/wire/offsets"
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
@@ -22,9 +23,9 @@ func eraseCommand() cli.Command {
 	return cli.Command{
 		Name:     "erase",
 		Synopsis: "Remove records from every disk",
-		Long: `Permanently replaces records by empty placeholders, and also their dead letters and redriven
-copies. Offsets stay, and queues skip placeholders. On a terminal, the command asks first.
-You may retry it. If it has to leave a copy, it names the topic and exits with 1.
+		Long: `Permanently replaces records by empty placeholders, and also their dead letters and their jobs'
+errors. Mirrors repeat that in their targets. Offsets stay, and queues skip placeholders. On a terminal,
+the command asks first. You may retry it. If it has to leave a copy, it names the topic and exits with 1.
 -record-key and -all cover all partitions. -offset needs one of them, like -topic orders:1.
 
 In a topic with keys, -record-key also deletes the key and compacts the topic. The tombstone
@@ -47,8 +48,8 @@ erase -wait`,
 			s := &c.Selection
 			fs.StringVar(&s.Topic, "topic", "", "`name` of the topic")
 			fs.Func("offset", "`list` of offsets and inclusive ranges, like 3,17,20-29; repeatable", func(text string) error {
-				more, err := erase.ParseOffsets(text)
-				s.Offsets = erase.Join(append(s.Offsets, more...))
+				more, err := offsets.Parse(text)
+				s.Offsets = offsets.Join(append(s.Offsets, more...))
 				return err
 			})
 			fs.Func("record-key", "erase all records with this `key`. A topic without keys is scanned. Without -cert, -key means the same", c.setKey)
@@ -59,7 +60,7 @@ erase -wait`,
 			fs.BoolVar(&c.IsDryRun, "dry-run", false, "only list the records that this cluster would erase")
 			fs.BoolVar(&c.ShouldWait, "wait", false, "return only when no member or bucket has the records in its files")
 			c.waitTimeoutFlag(fs, "a cluster's members or for a mirror")
-			fs.Func("mirror", "configuration `file` of a mirror of this cluster, to erase in its target too; repeatable", func(file string) error {
+			fs.Func("mirror", "configuration `file` of a mirror of this cluster, to wait for its target, and search the records that only it keeps; repeatable", func(file string) error {
 				c.mirrorFiles = append(c.mirrorFiles, file)
 				return nil
 			})
@@ -153,7 +154,7 @@ func (c *eraseCall) run(ctx context.Context) error {
 	case result == nil:
 		return err
 	case c.IsDryRun:
-		return c.format.Answer(c.env.Stdout, result, erasedText(result.Cluster, "==> Would erase")+keyNotes(result.Cluster))
+		return errors.Join(err, c.format.Answer(c.env.Stdout, result, erasedText(result.Cluster, "==> Would erase")+keyNotes(result.Cluster)))
 	}
 	return errors.Join(err, c.format.Answer(c.env.Stdout, result, eraseResultText(result)))
 }

@@ -21,7 +21,6 @@ import (
 	"github.com/logd-io/logd/internal/clients/cli"
 	"github.com/logd-io/logd/internal/clients/erase"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
-	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"
 	"github.com/logd-io/logd/pkg/devcluster"
 	"github.com/logd-io/logd/pkg/devcluster/clustertest"
@@ -67,6 +66,19 @@ func giveUpJobs(t *testing.T, q *client.Queue, n int) {
 	}
 }
 
+// appendRedriven appends the first dead letters to their topic, as the redrives of v0.5.0 did.
+func appendRedriven(t *testing.T, api *client.Client, topic string, n uint64) {
+	t.Helper()
+	for offset := range n {
+		r, err := api.Topic(topic+".dead").Read(t.Context(), offset)
+		require.NoError(t, err)
+		r.Offset = 0
+		r.Headers = []*logv1.Header{{Key: "logd-only-queue", Value: []byte(topic + "/q")}}
+		_, err = api.Topic(topic).Produce(t.Context(), r)
+		require.NoError(t, err)
+	}
+}
+
 func TestEraseFindsAllCopies(t *testing.T) {
 	c, user, admin := oneNode(t)
 	api := clustertest.Dial(t, c)
@@ -82,8 +94,7 @@ func TestEraseFindsAllCopies(t *testing.T) {
 		user.ok("produce -record-key other kept -topic", topic)
 		q := api.Topic(topic).Queue("q")
 		giveUpJobs(t, q, 2)
-		_, err := q.Redrive(t.Context(), 0)
-		require.NoError(t, err)
+		appendRedriven(t, api, topic, 2)
 		giveUpJobs(t, q, 2)
 		if tc.before != "" {
 			admin.ok(tc.before, topic)
@@ -127,25 +138,18 @@ func TestNothingBringsAnErasedRecordBack(t *testing.T) {
 		require.NoError(t, err)
 	}
 	user.ok("produce -topic t kept")
-	plan, err := (&erase.Cluster{Conn: api.Conn(), Timeout: time.Minute}).Find(ctx, erase.Selection{Topic: "t", Offsets: erase.Offsets{{Next: 3}}})
-	require.NoError(t, err)
-
-	q, redrives := topic.Queue("q"), api.Topic("t.dead").Cursor("redrive.q")
-	giveUpJobs(t, q, 1) // after the search
+	q := topic.Queue("q")
+	giveUpJobs(t, q, 1)
 	running := receiveJob(t, q)
-	letter, err := redrives.Next(ctx, "", 0)
-	require.NoError(t, err)
-	erasure, err := plan.Run(ctx)
+	erasure, err := topic.Erase(ctx, 0, 1, 2)
 	require.NoError(t, err)
 	results, err := q.GiveUp(ctx, "secret-value", running.GetReceipt())
 	require.NoError(t, err)
 	require.Equal(t, []logv1.AckResult{logv1.AckResult_ACK_RESULT_ALREADY_DONE}, results)
 	require.EqualValues(t, 3, receiveJob(t, q).GetRecord().GetOffset())
-	require.NoError(t, api.WaitErased(ctx, erasure.GetErasureId()))
+	require.NoError(t, api.WaitErased(ctx, erasure.ID))
 	require.Empty(t, filesWith(t, c, "secret-"))
 
-	_, err = api.ProduceDone(ctx, "", letter.GetDone(), topic.Part(secret))
-	require.Equal(t, apierr.ReasonAlreadyDone, apierr.ReasonOf(err))
 	offset, err := topic.ProduceOnce(ctx, "running", secret)
 	require.NoError(t, err)
 	got, err := topic.Read(ctx, offset)
@@ -240,14 +244,20 @@ func TestEraseReachesAMirror(t *testing.T) {
 	require.Eventually(t, func() bool { return len(filesWith(t, target, "cannot handle secret-")) > 0 }, time.Minute, 200*time.Millisecond)
 
 	require.Eventually(t, isPinned(copies), time.Minute, 100*time.Millisecond)
-	require.Regexp(t, `Mirror target \S+ Erased 1 record of topic j`, admin.exitsWith(0, "erase -topic j -record-key k -mirror", file).stdout)
-	admin.exitsWith(0, "erase -topic u -all -mirror", file)
-	require.Regexp(t, `Mirror target \S+ Erased 1 record of topic t.dead`, admin.exitsWith(0, "erase -topic t -offset 0 -wait -mirror", file).stdout)
+	admin.ok("erase -topic j -record-key k")
+	admin.ok("erase -topic u -all")
+	admin.ok("erase -topic t -offset 0")
+	awaitNoFileWith(t, target, "secret-")
+
+	user.ok("produce -topic trimmed -record-key k secret-value")
+	copies.waitOutput("consume -topic trimmed", "secret-value")
+	admin.ok("topic trim -before latest trimmed")
+	require.Regexp(t, `Mirror target \S+ Erased 1 record of topic trimmed`, admin.exitsWith(0, "erase -topic trimmed -record-key k -wait -mirror", file).stdout)
 	require.Empty(t, filesWith(t, target, "secret-"))
 	require.Contains(t, copies.exitsWith(1, "erase -topic t -offset 0 -mirror", file).stderr, "but -address belongs to")
 	user.ok("produce -topic t later")
 	user.ok("produce -topic u later")
-	require.Contains(t, admin.exitsWith(0, "mirror promote -config", file).stderr, "stop Kafka's consumers first")
+	admin.ok("mirror promote -config", file)
 	require.Equal(t, "\nkept\nlater\nlater\n", copies.ok("consume -topic t")+copies.ok("consume -topic u"))
 	require.Contains(t, admin.exitsWith(1, "erase -topic t -offset 1 -mirror", file).stderr, "is promoted")
 }
@@ -282,6 +292,34 @@ func TestWaitAloneCoversTheErrorsOfTrimmedJobs(t *testing.T) {
 	admin.ok("topic trim -before latest t.dead")
 	admin.exitsWith(0, "erase -wait")
 	require.Empty(t, filesWith(t, c, "secret-"))
+}
+
+func TestErasingADeadLetterErasesItsJobsError(t *testing.T) {
+	c, user, admin := oneNode(t)
+	user.ok("produce -topic t a b")
+	q := clustertest.Dial(t, c).Topic("t").Queue("q")
+	for _, reason := range []string{"secret-token", "kept-error"} {
+		_, err := q.GiveUp(t.Context(), reason, receiveJob(t, q).GetReceipt())
+		require.NoError(t, err)
+	}
+	admin.ok("erase -topic t.dead -offset 0 -wait")
+	require.Empty(t, filesWith(t, c, "secret-"))
+	require.Len(t, user.jobs("-topic t q"), 2)
+	require.Contains(t, user.ok("queue jobs -format json -topic t q"), "kept-error")
+}
+
+func TestEraseWaitsForTheOriginalFilesOfARecovery(t *testing.T) {
+	c, user, admin := oneNode(t)
+	user.ok("topic create -keys newest t")
+	user.ok("key put -topic t k secret-value")
+	kept := filepath.Join(c.Nodes()[0].Config().DataDir, "corrupt-01234567-2")
+	require.NoError(t, os.Mkdir(kept, 0o700))
+	admin.ok("topic compact t")
+	withGrowingTimeout(t, func(timeout time.Duration) bool {
+		return strings.Contains(admin.exitsWith(1, "erase -topic t -offset 0 -wait -wait-timeout", timeout.String()).stderr, "remove "+kept)
+	})
+	require.NoError(t, os.Remove(kept))
+	admin.ok("erase -wait")
 }
 
 func TestErasedBatchesMayOutgrowTheirLimit(t *testing.T) {

@@ -21,18 +21,17 @@ import (
 	"github.com/logd-io/logd/internal/clients/erase"
 	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
-	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"
 	"github.com/logd-io/logd/pkg/devcluster/clustertest"
 )
 
-func TestEraseNamesTheDeadLettersThatItCannotSee(t *testing.T) {
+func TestEveryProtocolErasesDeadLettersThatItsCallerCannotSee(t *testing.T) {
 	c, user, admin := oneNode(t)
-	q := clustertest.Dial(t, c).Topic("orders").Queue("q")
-	user.ok("produce -topic orders -key-separator : ann:a bob:b cy:c di:d")
-	giveUpJobs(t, q, 4)
-	_, err := q.Redrive(t.Context(), 0)
-	require.NoError(t, err)
+	api := clustertest.Dial(t, c)
+	q := api.Topic("orders").Queue("q")
+	user.ok("produce -topic orders -key-separator : ann:a bob:b cy:c di:d ed:e")
+	giveUpJobs(t, q, 5)
+	appendRedriven(t, api, "orders", 5)
 	admin.ok("queue delete -topic orders q")
 
 	file := c.Nodes()[0].Config().ACL.Policy
@@ -41,15 +40,12 @@ func TestEraseNamesTheDeadLettersThatItCannotSee(t *testing.T) {
 	testutil.ReplaceFile(t, file, strings.ReplaceAll(string(policy), "p, client, *,", "p, client, orders,")+"p, client, orders, manage\n")
 	proxy := startTokenProxy(t, c, false)
 	shop := shell{t, []string{"LOGD_ADDR=" + proxy, "LOGD_TOKEN=user"}}
-	const hidden = "dead letters in topic orders.dead were not searched"
-	// An erasure makes several calls, and fails if the policy changes between them. So wait with a single call.
 	testutil.Eventually(t, time.Minute, func() error {
 		if strings.Contains(shop.ok("topic list"), "orders.dead") {
 			return errors.New("the old policy is still in force")
 		}
 		return nil
 	})
-	require.Contains(t, shop.exitsWith(0, "erase -topic orders -all -dry-run").stderr, hidden)
 	post := func(query string, status int) string {
 		req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+proxy+"/v1/topics/orders/erase?"+query, nil)
 		require.NoError(t, err)
@@ -64,23 +60,18 @@ func TestEraseNamesTheDeadLettersThatItCannotSee(t *testing.T) {
 		return string(body)
 	}
 
-	for _, flags := range []string{"-record-key ann", "-record-key ann", "-offset 1"} {
-		require.Contains(t, shop.exitsWith(1, "erase -topic orders "+flags).stderr, hidden)
-	}
-	require.Contains(t, post("key=cy", http.StatusForbidden), hidden)
-	require.Contains(t, post("offsets=2", http.StatusOK), `"has_dead_letters":true`)
-	require.Contains(t, shop.exitsWith(1, "erase -topic orders -offset 7").stderr, "nothing was erased")
-	require.Equal(t, "\n\n\nd\n\n\n\nd\n", admin.ok("consume -topic orders"), "the rest is done")
-	admin.ok("erase -topic orders -offset 1")
-	require.Equal(t, "a\n\nc\nd\n", admin.ok("consume -topic orders.dead"))
+	require.Contains(t, shop.exitsWith(1, "erase -topic orders -all").stderr, "orders.dead", "a trim needs the permission")
+	shop.ok("erase -topic orders -record-key ann")
+	require.Contains(t, post("key=bob", http.StatusOK), `"count":3`)
+	require.Contains(t, post("offsets=2", http.StatusOK), `"count":3`)
+	_, err = logv1.NewTopicsClient(api.Conn()).Erase(t.Context(), &logv1.EraseRequest{Topic: "orders", Ranges: []*logv1.OffsetRange{{First: 8, Next: 9}}})
+	require.NoError(t, err)
+	require.Equal(t, "\n\n\n\ne\n\n\n\n\ne\n", admin.ok("consume -topic orders"))
+	require.Equal(t, "\n\n\n\ne\n", admin.ok("consume -topic orders.dead"))
 
 	admin.ok("topic delete orders")
-	require.Contains(t, shop.exitsWith(1, "erase -topic orders -all").stderr, hidden)
 	admin.ok("erase -topic orders -all")
-	admin.ok("topic create orders")
-	shop.ok("produce -topic orders e")
-	shop.ok("erase -topic orders -offset 0")
-	require.NotContains(t, post("offsets=0", http.StatusOK), "has_dead_letters")
+	require.Empty(t, admin.ok("consume -topic orders.dead"))
 }
 
 func TestEraseFindsLettersBehindADeletedTopic(t *testing.T) {
@@ -98,27 +89,9 @@ func TestEraseFindsLettersBehindADeletedTopic(t *testing.T) {
 	require.Empty(t, admin.ok("consume -topic t.dead.dead"))
 }
 
-// connWithoutLetters refuses to tell which dead letters are a topic's own.
-type connWithoutLetters struct{ grpc.ClientConnInterface }
-
-func (c connWithoutLetters) Invoke(ctx context.Context, method string, req, reply any, opts ...grpc.CallOption) error {
-	if r, ok := req.(*logv1.GetErasureRequest); ok && r.GetTopic() != "" {
-		return apierr.PermissionDenied{Why: "the test denies it"}
-	}
-	return c.ClientConnInterface.Invoke(ctx, method, req, reply, opts...)
-}
-
 func TestEraseTakesNoLetterOfAnEarlierTopic(t *testing.T) {
 	c, user, admin := oneNode(t)
 	api, ctx := clustertest.Dial(t, c), t.Context()
-	eraseUninformed := func(offset uint64) error {
-		cluster := &erase.Cluster{Conn: connWithoutLetters{api.Conn()}, Timeout: time.Minute}
-		plan, err := cluster.Find(ctx, erase.Selection{Topic: "t", Offsets: erase.Offsets{{First: offset, Next: offset + 1}}})
-		require.NoError(t, err)
-		_, err = plan.Run(ctx)
-		require.NoError(t, err)
-		return plan.Check()
-	}
 	requireLetters := func(want string) {
 		t.Helper()
 		require.Equal(t, want, strings.Join(strings.Fields(admin.ok("consume -topic t.dead")), " "))
@@ -126,17 +99,13 @@ func TestEraseTakesNoLetterOfAnEarlierTopic(t *testing.T) {
 	user.ok("produce -topic t old0 old1 old2 old3")
 	giveUpJobs(t, api.Topic("t").Queue("q"), 4)
 	admin.ok("topic trim -before latest t")
-	require.NoError(t, eraseUninformed(3))
+	admin.ok("erase -topic t -offset 3")
 	requireLetters("old0 old1 old2")
 
 	admin.ok("topic delete t")
 	admin.ok("topic create t")
 	user.ok("produce -topic t new0 new1")
 	giveUpJobs(t, api.Topic("t").Queue("q"), 2)
-	admin.ok("queue delete -topic t q")
-	_, err := logv1.NewTopicsClient(api.Conn()).Erase(ctx, &logv1.EraseRequest{Topic: "t", Ranges: []*logv1.OffsetRange{{Next: 1}}})
-	require.NoError(t, err)
-	require.ErrorContains(t, eraseUninformed(0), "-topic t.dead -offset 0,4")
 	for range 2 { // the placeholder's position tells the letters apart
 		admin.ok("erase -topic t -offset 0")
 		requireLetters("old0 old1 old2 new1")
@@ -148,7 +117,9 @@ func TestEraseTakesNoLetterOfAnEarlierTopic(t *testing.T) {
 	require.Contains(t, admin.exitsWith(1, "erase -topic t -offset 1").stderr, "logd erase -topic t.dead -offset 1,5")
 	requireLetters("old0 old1 old2 new1 new2")
 	admin.ok("topic trim -before latest t")
-	_, err = api.Topic("t").Erase(ctx, 2)
+	_, err := api.Topic("t").Erase(ctx, 2)
+	require.ErrorContains(t, err, "-topic t.dead -offset 2,6")
+	_, err = logv1.NewTopicsClient(api.Conn()).Erase(ctx, &logv1.EraseRequest{Topic: "t", Ranges: []*logv1.OffsetRange{{First: 2, Next: 3}}})
 	require.ErrorContains(t, err, "-topic t.dead -offset 2,6")
 	requireLetters("old0 old1 old2 new1 new2")
 }

@@ -10,12 +10,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"google.golang.org/grpc"
 
-	"github.com/logd-io/logd/internal/clients/erase"
 	"github.com/logd-io/logd/internal/testutil"
-	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
-	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/devcluster"
 	"github.com/logd-io/logd/pkg/devcluster/clustertest"
 )
@@ -43,8 +39,7 @@ func TestAnErasedKeyLeavesEveryDisk(t *testing.T) {
 	user.ok("topic compact t") // the letter has lost its original
 	user.ok("key put -topic t secret-key secret-value")
 	giveUpJobs(t, q, 1)
-	_, err := q.Redrive(t.Context(), 1)
-	require.NoError(t, err)
+	appendRedriven(t, clustertest.Dial(t, c), "t", 1)
 	user.pipe(0, strings.Repeat("secret-value\n", 1001), "produce -topic n -record-key secret-key")
 	require.NotEmpty(t, filesWith(t, c, "secret-value"))
 
@@ -63,102 +58,10 @@ func TestAnErasedKeyLeavesEveryDisk(t *testing.T) {
 	require.Equal(t, "kept\n", user.ok("key get -topic t other"))
 
 	require.Regexp(t, `(?s)1 record of topic t.dead.*keep their keys`, user.ok("erase -topic t -offset 0-3"), "it begins and ends in holes")
-	require.Contains(t, user.runOnTerminal(0, "key get -topic t other", ""), "(erased)")
+	user.exitsWith(4, "key get -topic t other")
+	user.ok("key put -topic t -if-absent other new")
 	user.ok("erase -topic t -all -wait")
 	require.Empty(t, user.ok("consume -topic t"))
-}
-
-// hookedConn calls its hook after each Erase, and allows no stream, so no scan.
-type hookedConn struct {
-	grpc.ClientConnInterface
-	afterErase func() error
-}
-
-func (c hookedConn) Invoke(ctx context.Context, method string, req, reply any, opts ...grpc.CallOption) error {
-	if err := c.ClientConnInterface.Invoke(ctx, method, req, reply, opts...); err != nil || method != logv1.Topics_Erase_FullMethodName {
-		return err
-	}
-	return c.afterErase()
-}
-
-func (hookedConn) NewStream(context.Context, *grpc.StreamDesc, string, ...grpc.CallOption) (grpc.ClientStream, error) {
-	return nil, apierr.Invalid{Why: "the search scans"}
-}
-
-func TestErasingAKeyAmidWritersAndInterruptions(t *testing.T) {
-	c, user, _ := oneNode(t)
-	api, ctx := clustertest.Dial(t, c), t.Context()
-	// eraseWith acts after the nth call of Erase. The first appends the tombstone.
-	eraseWith := func(topic string, n int, act func() error) error {
-		user.ok("topic create -keys history", topic)
-		user.ok("key put k secret-value -topic", topic)
-		giveUpJobs(t, api.Topic(topic).Queue("q"), 1)
-		plan, err := (&erase.Cluster{Timeout: time.Minute, Conn: hookedConn{api.Conn(), func() error {
-			n--
-			if n == 0 {
-				return act()
-			}
-			return nil
-		}}}).Find(ctx, erase.Selection{Topic: topic, Key: []byte("k")})
-		require.NoError(t, err)
-		user.ok("key put k secret-late -topic", topic)
-		giveUpJobs(t, api.Topic(topic).Queue("q"), 1)
-		_, err = plan.Run(ctx)
-		return err
-	}
-	require.NoError(t, eraseWith("written", 1, func() error { user.ok("key put -topic written -if-absent k new"); return nil }))
-	require.Equal(t, "new\n", user.ok("key history -topic written k"))
-	require.NoError(t, eraseWith("redriven", 1, func() error {
-		sent, err := api.Topic("redriven").Queue("q").Redrive(ctx, 0)
-		require.EqualValues(t, 2, sent)
-		return err
-	}))
-	user.exitsWith(4, "key get -topic redriven k")
-	for n := 1; n <= 4; n++ {
-		topic := fmt.Sprint("interrupted", n)
-		require.Error(t, eraseWith(topic, n, func() error { return apierr.TopicExists{} }))
-		user.exitsWith(4, "key get k -topic", topic)
-		if n == 1 {
-			compaction, err := api.Topic(topic).Compact(ctx)
-			require.NoError(t, err)
-			require.NoError(t, api.WaitErased(ctx, compaction.ID))
-		}
-		_, err := api.Topic(topic).EraseKey(ctx, []byte("k"))
-		require.NoError(t, err)
-		require.Contains(t, user.ok("topic describe", topic), "[0, 3)", "one tombstone suffices")
-	}
-	user.ok("erase -wait")
-	require.Empty(t, filesWith(t, c, "secret-"))
-}
-
-// fullConn refuses tombstones.
-type fullConn struct {
-	grpc.ClientConnInterface
-	refusal error
-}
-
-func (c fullConn) Invoke(ctx context.Context, method string, req, reply any, opts ...grpc.CallOption) error {
-	if r, _ := req.(*logv1.EraseRequest); r.GetDeleteKey() != nil {
-		return c.refusal
-	}
-	return c.ClientConnInterface.Invoke(ctx, method, req, reply, opts...)
-}
-
-func TestValuesAreErasedWithoutSpaceForATombstone(t *testing.T) {
-	c, user, _ := oneNode(t)
-	user.ok("topic create -keys history t")
-	for _, refusal := range []apierr.Overloaded{{IsDiskLow: true}, {Limit: "retain_size"}} {
-		user.ok("key put -topic t k secret")
-		eraser := &erase.Cluster{Conn: fullConn{clustertest.Dial(t, c).Conn(), refusal}, Timeout: time.Minute}
-		plan, err := eraser.Find(t.Context(), erase.Selection{Topic: "t", Key: []byte("k")})
-		require.NoError(t, err)
-		_, err = plan.Run(t.Context())
-		require.NoError(t, err)
-		require.ErrorIs(t, plan.Check(), refusal)
-		require.Equal(t, "\n", user.ok("key get -topic t k"))
-		user.ok("erase -topic t -record-key k")
-		user.exitsWith(4, "key get -topic t k")
-	}
 }
 
 func TestErasingAKeyInMirroredAndSealedTopics(t *testing.T) {

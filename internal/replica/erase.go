@@ -33,6 +33,12 @@ func (r *Replica) Erase(ctx context.Context, topic string, erase manifest.Erase)
 	if err != nil {
 		return 0, err
 	}
+	if erase.Followed != 0 {
+		if err := e.requireFormat(ctx, entry.Format6, entry.Control{Erase: &erase}); err != nil {
+			return 0, err
+		}
+	}
+	erase.IsAll = erase.IsAll && r.topics.Format() >= entry.Format6 // it is only for the history
 	if len(erase.Ranges) > 0 || erase.Searched != "" {
 		erase.Time = r.stamp()
 	}
@@ -100,3 +106,6 @@ func (r *Replica) Unpurged(ctx context.Context, purge uint64) (map[string]string
 
 // AwaitsBackup reports whether a reason of Unpurged names a running backup.
 func AwaitsBackup(reason string) bool { return packer.AwaitsBackup(reason) }
+
+// AwaitsOperator reports whether a reason of Unpurged names the original files of a salvage.
+func AwaitsOperator(reason string) bool { return packer.AwaitsOperator(reason) }

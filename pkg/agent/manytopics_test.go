@@ -24,6 +24,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/wire/offsets"
 	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/pkg/agent"
 	"github.com/logd-io/logd/pkg/devcluster"
@@ -165,11 +166,9 @@ func (n crowdedNode) scrape() string {
 // eraseRecord makes the calls of logd erase -wait.
 func (n crowdedNode) eraseRecord() {
 	ctx := n.b.Context()
-	plan, err := n.eraser.Find(ctx, erase.Selection{Topic: tenant(0), Offsets: erase.Offsets{{First: 0, Next: 1}}})
+	erasure, err := n.eraser.Erase(ctx, erase.Selection{Topic: tenant(0), Offsets: offsets.Set{{First: 0, Next: 1}}})
 	require.NoError(n.b, err)
-	erasure, err := plan.Run(ctx)
-	require.NoError(n.b, err)
-	_, err = n.eraser.Wait(ctx, erasure.GetErasureId())
+	_, err = n.eraser.Wait(ctx, erasure.ID)
 	require.NoError(n.b, err)
 }
 

@@ -105,7 +105,7 @@ func (d *digester) add(t *logv1.Topic, records Records) (*Digested, error) {
 	out.Path = d.path(d.newest + 1)
 	out.Header = Header{Topic: cmp.Or(d.last.Topic, t.GetName()), From: d.last.Next, Next: t.GetNext(), RetainSeconds: t.GetRetainSeconds(), Previous: d.last.Head}
 	if isRaised {
-		out.Raise = Raise{Time: time.Now().UTC(), Lowest: t.GetLowest()}
+		out.Raise, _ = raiseSince(&d.last.Header, t)
 	}
 	if d.newest == 0 {
 		// The chain begins at the first record that was read. Retention may have passed the described lowest offset since.

@@ -1,13 +1,32 @@
 package audit
 
-import "time"
+import (
+	"time"
+
+	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+)
 
 // Raise is what a digest has seen when it found a longer retention period than the digest before it, as after a legal hold.
 type Raise struct {
-	// Time is when the digest was made. The period was raised before that.
+	// Time is when the topic has got the longer period, or else when the digest was made.
 	Time time.Time `json:"time"`
-	// Lowest is the topic's lowest offset then. Only the records below it can have expired under the shorter period.
+	// Lowest is the topic's lowest offset when the digest was made. Only the records below it can have expired under the shorter period.
 	Lowest uint64 `json:"lowest"`
+}
+
+// raiseSince returns the first raise of a topic's period since a digest. If the topic has not noted it, as a mirror's copy or
+// one in format 5, the time is that of the call, and isNoted is false.
+func raiseSince(last *Header, t *logv1.Topic) (_ Raise, isNoted bool) {
+	r := Raise{Time: time.Now().UTC(), Lowest: t.GetLowest()}
+	for _, noted := range t.GetAgeRaises() {
+		if noted.GetNext() >= last.Next && period(noted.GetRetainSeconds()).isLongerThan(period(last.RetainSeconds)) {
+			if at := time.Unix(0, noted.GetTime()).UTC(); at.Before(r.Time) {
+				r.Time = at
+			}
+			return r, true
+		}
+	}
+	return r, false
 }
 
 // period is a retention period in seconds. 0 keeps records for ever.

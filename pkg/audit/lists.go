@@ -6,7 +6,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/logd-io/logd/internal/base/files"
-	"github.com/logd-io/logd/internal/clients/erase"
+	"github.com/logd-io/logd/internal/wire/offsets"
 )
 
 // seams are what joining files leaves between them. Ctrl-Z ends the files of Windows' copy command.
@@ -44,7 +44,7 @@ func ParseRanges(text string) ([]Range, error) {
 	if err != nil {
 		return nil, err
 	}
-	return erase.ParseOffsets(files.Unquote(text))
+	return offsets.Parse(files.Unquote(text))
 }
 
 // ParseErased is ParseRanges for each line of a text, such as the content of a file of approved erasures. That may have none.

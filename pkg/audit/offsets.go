@@ -3,11 +3,11 @@ package audit
 import (
 	"encoding/json"
 
-	"github.com/logd-io/logd/internal/clients/erase"
+	"github.com/logd-io/logd/internal/wire/offsets"
 )
 
 // Range is the offsets from its field First up to its field Next, which is exclusive.
-type Range = erase.Range
+type Range = offsets.Range
 
 // MaxRanges limits the ranges that an Offsets lists.
 const MaxRanges = 1000
@@ -35,7 +35,7 @@ func (o *Offsets) addRange(first, next uint64) {
 
 // String returns the form that ParseRanges reads. It ends with ",..." if the list is incomplete.
 func (o Offsets) String() string {
-	listed := erase.Offsets(o.Ranges)
+	listed := offsets.Set(o.Ranges)
 	if listed.Count() < o.Count {
 		return listed.String() + ",..."
 	}

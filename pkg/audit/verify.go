@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/logd-io/logd/internal/clients/erase"
+	"github.com/logd-io/logd/internal/wire/offsets"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
 )
@@ -35,8 +35,8 @@ type Report struct {
 	Files      uint64 `json:"files"`
 	NewerFiles uint64 `json:"newer_files"` // these follow the newest given head, and were not used
 	Matched    uint64 `json:"matched"`
-	// IsAgeRaised says that the topic has a longer retention period than the last file that was used. Only VerifyTopic sets it.
-	// The expired offsets are judged by the shorter period, so they may include records that were trimmed after the raise.
+	// IsAgeRaised says that the topic has a longer retention period than the last file that was used, and has not noted since when.
+	// The expired offsets may then include records that were trimmed after the raise. Only VerifyTopic sets it.
 	IsAgeRaised bool `json:"age_raised,omitempty"`
 
 	// These are no mismatches.
@@ -97,12 +97,19 @@ func Verify(ctx context.Context, records Records, dir string, o VerifyOptions) (
 // offset, so it tells expiry from an erasure of the oldest records, and allows for the records that expire while it reads.
 func VerifyTopic(ctx context.Context, topic *client.Topic, dir string, o VerifyOptions) (*Report, error) {
 	reader := &topicReader{topic: topic}
-	v := verifier{lowest: &reader.lowest}
-	report, err := v.run(ctx, reader.all(ctx), dir, o)
-	if report != nil {
-		report.IsAgeRaised = period(reader.described.GetRetainSeconds()).isLongerThan(period(v.files.last.RetainSeconds))
+	v := verifier{lowest: &reader.lowest, reader: reader}
+	return v.run(ctx, reader.all(ctx), dir, o)
+}
+
+// notePendingRaise makes a longer period count that no digest has found yet. The reader has described its topic.
+func (v *verifier) notePendingRaise() {
+	last := &v.files.last.Header
+	t := v.reader.described
+	if now := period(t.GetRetainSeconds()); now.isLongerThan(period(last.RetainSeconds)) {
+		raise, isNoted := raiseSince(last, t)
+		v.files.raises = append(v.files.raises, raisedFile{Raise: raise, period: now, before: last.Next})
+		v.IsAgeRaised = !isNoted
 	}
-	return report, err
 }
 
 func (v *verifier) run(ctx context.Context, records Records, dir string, o VerifyOptions) (*Report, error) {
@@ -120,12 +127,15 @@ func (v *verifier) run(ctx context.Context, records Records, dir string, o Verif
 	}
 	v.Report = &Report{Topic: x.last.Topic, From: x.from, Next: x.last.Next, Files: x.files, NewerFiles: c.newest - x.files}
 	v.files = x
-	v.erased = erase.Join(slices.Clone(o.Erased))
+	v.erased = offsets.Join(slices.Clone(o.Erased))
 	v.judged = x.from
 	v.in = pull(v.covered(ctx, records))
 	defer v.in.stop()
 	if err := v.in.advance(); err != nil {
 		return nil, err
+	}
+	if v.reader != nil {
+		v.notePendingRaise()
 	}
 	// The second pass checks the chain again, or a file could be replaced between the two.
 	if _, err := c.walk(ctx, o.Heads, v.compare); err != nil {
@@ -142,7 +152,8 @@ type verifier struct {
 	*Report
 	files  extent
 	in     *cursor
-	lowest *uint64 // retention has deleted no offset from here on; reading the records updates it
+	reader *topicReader // nil: the records are an export
+	lowest *uint64      // retention has deleted no offset from here on; reading the records updates it
 	hasher hasher
 	erased []Range // ascending; isListed drops the ranges that it has passed
 	judged uint64  // the report has all offsets below this one

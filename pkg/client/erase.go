@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/logd-io/logd/internal/clients/erase"
+	"github.com/logd-io/logd/internal/wire/offsets"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -22,25 +23,28 @@ type Erasure struct {
 	Records uint64 // how many were erased, including copies
 }
 
-// Erase permanently replaces records by placeholders, and also their dead letters and redriven copies. It retries across a
-// failover, and is idempotent. It needs the same permission as SetRetention. If the topic has dead letters, Erase reads
-// both topics, and needs its permissions on both.
+// Erase permanently replaces records by placeholders, and also their dead letters and their jobs' errors. Mirrors repeat it.
+// It retries across a failover, and is idempotent. It needs the same permission as SetRetention. If the topic has dead
+// letters, the leader scans both topics.
 //
-// If dead letters remain that it may not read, or that may stem from an earlier topic of the same name, it returns the Erasure
-// together with an error that names them.
+// If dead letters remain that may stem from an earlier topic of the same name, it returns the Erasure together with an error
+// that names them.
 func (t *Topic) Erase(ctx context.Context, offsets ...uint64) (Erasure, error) {
 	if len(offsets) == 0 || slices.Contains(offsets, math.MaxUint64) {
 		return Erasure{}, apierr.Invalid{Field: "offsets", Why: "give the offsets of one or more records"}
 	}
-	var ranges []erase.Range
-	for _, offset := range offsets {
-		ranges = append(ranges, erase.Range{First: offset, Next: offset + 1})
+	return t.erase(ctx, erase.Selection{Offsets: setOf(offsets)})
+}
+
+func setOf(list []uint64) (set offsets.Set) {
+	for _, offset := range list {
+		set = offsets.Extend(set, offset)
 	}
-	return t.erase(ctx, erase.Selection{Offsets: erase.Join(ranges)})
+	return offsets.Join(set)
 }
 
 // EraseKey is like [Topic.Erase], for all records that have the key when the call begins. In a topic without keys,
-// a node scans the whole topic. Like EraseAll and Compact, it covers all partitions, unless the handle names one.
+// the leader scans the whole topic. Like EraseAll and Compact, it covers all partitions, unless the handle names one.
 //
 // In a topic with keys it also deletes the key, with any records that arrive before the tombstone, and starts a compaction. The
 // tombstone holds the key for the topic's CompactionLag, and then for its TombstoneAge. A sealed topic or a mirror's copy takes
@@ -57,24 +61,16 @@ func (t *Topic) EraseAll(ctx context.Context) (Erasure, error) {
 	return t.erase(ctx, erase.Selection{All: true})
 }
 
-func (t *Topic) erase(ctx context.Context, s erase.Selection) (e Erasure, _ error) {
+func (t *Topic) erase(ctx context.Context, s erase.Selection) (Erasure, error) {
 	s.Topic, s.TopicID = t.name, t.id
 	if !t.named {
 		s.Topic = record.DefaultTopic
 	}
-	plan, err := t.client.eraser().Find(ctx, s)
+	result, err := t.client.eraser().Erase(ctx, s)
 	if err != nil {
-		return e, err
+		return Erasure{}, err
 	}
-	resp, err := plan.Run(ctx)
-	if err != nil {
-		return e, err
-	}
-	for _, f := range plan.Found() {
-		e.Records += f.Offsets.Count()
-	}
-	e.ID = resp.GetErasureId()
-	return e, plan.Check()
+	return Erasure{ID: result.ID, Records: result.Records()}, result.Incomplete
 }
 
 // Compact starts the compaction of a topic with keys now, as far as its CompactionLag allows. It needs the same permission as
@@ -86,7 +82,7 @@ func (t *Topic) Compact(ctx context.Context) (Erasure, error) {
 
 // WaitErased returns nil once no member has the records of an erasure in its files, nor any that were deleted before it.
 // It waits for members that are down, and for running backups. If ctx ends first, the error names them.
-// Backups and mirrors keep their copies.
+// Backups keep their copies, and it does not wait for mirrors.
 func (c *Client) WaitErased(ctx context.Context, id uint64) error {
 	_, err := c.eraser().Wait(ctx, id)
 	return err

@@ -23,7 +23,10 @@ func (s *session) copyConsumers(ctx context.Context) error {
 	if s.awaited != nil && s.current.isBehind(s.awaited) {
 		s.awaited = nil
 	}
-	return s.syncConsumers(ctx)
+	if err := s.syncConsumers(ctx); err != nil {
+		return err
+	}
+	return s.followErasures(ctx) // they come right after a snapshot (R11)
 }
 
 // changesOf returns the changes that give the flowing copies the consumers in due, apart from pages of jobs.

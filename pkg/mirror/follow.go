@@ -37,9 +37,10 @@ type task struct {
 	hasLink bool
 	// awaited is the comparison whose consumers will be copied once the target has its records; nil: there is none.
 	awaited      *comparison
-	refusal      string // why the target has refused one of the consumers that were copied last
-	hasConsumers bool   // the task has copied all consumers of some moment
-	standby      int    // for how many more surveys the task leaves the records to another mirror
+	copied       *comparison // the last one whose records and consumers were copied; nil: there is none
+	refusal      string      // why the target has refused one of the consumers that were copied last
+	hasConsumers bool        // the task has copied all consumers of some moment
+	standby      int         // for how many more surveys the task leaves the records to another mirror
 
 	oversized map[uint64]oversizedRecord // by the id of its topic in the source
 }

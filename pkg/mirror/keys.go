@@ -77,12 +77,15 @@ func (p *pair) checkHorizon() {
 	if now.GetHorizon() <= max(p.next, min(p.clean(), now.GetClean())) {
 		return
 	}
-	advice := "back up the copy, since it may have records that the source has dropped; then delete the topic in the target, and the mirror copies it again"
-	if p.name == record.DefaultTopic {
-		advice = "it cannot be deleted, so use an empty cluster as the target"
-	}
 	p.stop(Outdated, "the source has removed tombstones below offset %d, and the copy ends at %d, so it may have deleted keys: %s; "+
-		"a longer tombstone_age prevents this", now.GetHorizon(), p.next, advice)
+		"a longer tombstone_age prevents this", now.GetHorizon(), p.next, p.adviceForOutdated())
+}
+
+func (p *pair) adviceForOutdated() string {
+	if p.name == record.DefaultTopic {
+		return "it cannot be deleted, so use an empty cluster as the target"
+	}
+	return "back up the copy, since it may have records that the source has dropped; then delete the topic in the target, and the mirror copies it again"
 }
 
 // isIncomplete reports whether the copy may lack a record that compaction has removed, and also its replacement.

@@ -66,6 +66,7 @@ func TestARecordAboveTheTargetsReserveStopsOnlyItsTopic(t *testing.T) {
 	awaitEqual(a, b, "plain")
 	problem := awaitState(t, m, "files", Refused).Problem
 	require.Regexp(t, `"files": the target refuses the \d+ bytes at offset 1: raise log.reserve`, problem)
+	require.Equal(t, problem, topicOf(must(newMirror(a, b).Status(t.Context(), "")), "files").Problem, "a command knows it too")
 	a.produce("plain", 1)
 	awaitEqual(a, b, "plain")
 

@@ -43,8 +43,23 @@ func (s *session) stopOversized(c *comparison) {
 	maps.DeleteFunc(s.oversized, func(_ uint64, r oversizedRecord) bool { return time.Now().After(r.retryAt) })
 	for _, p := range c.pairs {
 		if r, ok := s.oversized[p.source.GetId()]; ok && p.isFlowing() {
-			p.stop(Refused, "the target refuses the %d bytes at offset %d: raise log.reserve there to eight times that size", r.size, r.offset)
+			p.stopOversized(r.offset, r.size)
 		}
 		c.stopWithFirstPartition(p)
 	}
+}
+
+func (p *pair) stopOversized(offset uint64, size int) {
+	p.stop(Refused, "the target refuses the %d bytes at offset %d: raise log.reserve there to eight times that size", size, offset)
+}
+
+// reported returns p as a status shows it. The target's leader remembers a refusal too, for the commands and for the time
+// in which the mirror offers the record again.
+func (p *pair) reported() *pair {
+	if !p.isFlowing() || p.target.GetRefusedBytes() == 0 {
+		return p
+	}
+	stopped := *p
+	stopped.stopOversized(p.target.GetRefusedOffset(), int(p.target.GetRefusedBytes()))
+	return &stopped
 }

@@ -119,7 +119,7 @@ func TestErasedRecordsStopNoCopy(t *testing.T) {
 	b.pack()
 	require.Empty(t, must(newMirror(a, b).Status(ctx, "")).Unchecked, "a placeholder keeps its append time")
 	require.Empty(t, mirrorOnce(a, b).Problems)
-	for topic, want := range map[string]string{"source": "value 0", "target": ""} {
+	for topic, want := range map[string]string{"source": "", "target": ""} {
 		got := must(b.records(topic))
 		require.Len(t, got, 2)
 		require.Equal(t, want, string(got[0].GetValue()))

@@ -25,7 +25,7 @@ const (
 	Deleted   State = "deleted"  // in the source; the copy stays
 	Promoted  State = "promoted" // after a failover to the target
 	Gap       State = "gap"
-	Outdated  State = "outdated" // it has missed tombstones
+	Outdated  State = "outdated" // it has missed tombstones or erasures
 	Recreated State = "recreated"
 	Foreign   State = "foreign"
 	Refused   State = "refused" // by a limit, a seal or the format of the target
@@ -39,6 +39,7 @@ type pair struct {
 	problem        string // why the topic is stopped
 	next           uint64 // the first offset of the source that the target lacks
 	mustSkip       bool   // a first copy has yet to follow the source's floor
+	wasNew         bool   // its state was New before the survey has bound it
 	isLost         bool   // the source has lost the topic, or records that the copy got from it
 	matchedStop    uint64 // offset of an overtaken stopCursor if both clusters have the same record before it; else 0
 }
@@ -52,6 +53,7 @@ type comparison struct {
 	sourceIDs      map[uint64]bool                      // the ids of the topics that the source described
 	extraPause     time.Duration                        // what the size of the state adds to the time between surveys
 	queues         map[record.Consumer]entry.CopiedJobs // those of the target
+	erasureRefusal string                               // why the target has not followed an erasure
 	hasChanges     bool                                 // source has the pages of jobs that target lacks
 }
 
@@ -99,6 +101,8 @@ func compare(source, target *nodev1.Description, link *nodev1.MirrorLink, matche
 		if seal := otherLink(target, link.GetPeer(), entry.Seal, name); seal != nil && takesRecords {
 			p.stop(Refused, "the target is sealed for cluster %[1]s: if that one is gone, run logd mirror unseal -cluster %[1]s with the target as its source", seal.GetPeer())
 		}
+		p.wasNew = p.state == New
+		c.stopForErasures(p)
 		c.stopForNulls(p)
 		c.stopWithFirstPartition(p)
 		if p.state != "" {
@@ -327,8 +331,7 @@ func (p *pair) isFlowing() bool { return p.state == Copying && p.source != nil }
 
 // dropped returns how many of the source's oldest records the copy has dropped or left out.
 func (p *pair) dropped() uint64 {
-	hasOrigin := p.source != nil && p.source.GetId() == p.target.GetOrigin().GetTopicId()
-	if !hasOrigin || p.state != Copying && p.state != Promoted {
+	if !p.hasOrigin() || p.state != Copying && p.state != Promoted {
 		return 0
 	}
 	end := min(p.target.GetLowest(), p.next)

@@ -53,6 +53,7 @@ func (s *session) copySnapshot(ctx context.Context) error {
 	due := s.awaited
 	link := linkTo(s.current.target, s.source.id)
 	s.awaited = nil
+	s.copied = due
 	w := &snapshotWriter{target: &s.target, change: entry.MirrorChange{Op: entry.Sync, Peer: s.source.id, Version: due.source.GetVersion()}}
 	if link.GetReached() > due.source.GetVersion() {
 		// The target has a newer done, whose job this snapshot would reopen (R3).

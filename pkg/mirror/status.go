@@ -66,6 +66,8 @@ type TopicStatus struct {
 	LagSeconds float64 `json:"lag_seconds"` // the age of the oldest record that the target lacks
 	Dropped    uint64  `json:"dropped_records"`
 	Problem    string  `json:"problem,omitempty"`
+	// LacksErasures says that the mirror has yet to repeat an erasure of the source.
+	LacksErasures bool `json:"lacks_erasures,omitempty"`
 }
 
 // IsComplete reports whether the target is known to have copied every record that the source has acknowledged, and the
@@ -117,6 +119,7 @@ func (c *comparison) status() Status {
 		s.State = string(Promoted)
 	}
 	for _, p := range c.pairs {
+		p = p.reported()
 		seen := p.source.GetNext()
 		if c.source == nil {
 			seen = p.target.GetOrigin().GetSeen()
@@ -142,13 +145,14 @@ func (c *comparison) status() Status {
 		if why := p.skippingConsumer(); why != "" {
 			s.Problems = append(s.Problems, why)
 		}
+		t.LacksErasures = c.canFollowErasures() && c.lacksErasures(p)
 		t.Dropped = p.dropped()
 		s.Dropped += t.Dropped
 		s.LagRecords += t.LagRecords
 		s.LagSeconds = max(s.LagSeconds, t.LagSeconds)
 		s.Topics = append(s.Topics, t)
 	}
-	s.Problems = truncateProblems(s.Problems)
+	s.Problems = append(truncateProblems(s.Problems), c.erasureProblems()...)
 	return s
 }
 

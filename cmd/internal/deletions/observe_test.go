@@ -116,8 +116,8 @@ func (s *seenTopic) readKey(ctx context.Context, k client.Key) (err error) {
 		return nil
 	}
 	s.newest, err = k.Get(ctx)
-	if apierr.ReasonOf(err) == apierr.ReasonKeyNotFound {
-		return nil
+	if apierr.ReasonOf(err) == apierr.ReasonKeyNotFound { // a key whose value is erased still has a history
+		err = nil
 	}
 	if err != nil || s.Keys != client.KeysHistory {
 		return err

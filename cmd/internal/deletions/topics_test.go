@@ -187,9 +187,6 @@ func (w *world) eraseKey(t *topic, key string) {
 	var deletedIn []*topic
 	w.call("erase key", key+" of "+t.name, func(ctx context.Context, cl *client.Client) error {
 		erasure, err := w.tryErasure(t, func() (client.Erasure, error) { return cl.Topic(t.name).EraseKey(ctx, []byte(key)) })
-		if t.transaction != nil && erasure.ID == 0 { // it waits for a record that it may have to erase
-			return fmt.Errorf("%w: %w", errExpected, err)
-		}
 		if err != nil && erasure.ID == 0 || apierr.ReasonOf(err) == apierr.ReasonAppendOnly {
 			return err
 		}

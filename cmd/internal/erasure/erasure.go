@@ -1,5 +1,4 @@
-// Package erasure erases records in a cluster and in the targets of its mirrors, and waits until they have left the
-// files. Package erase does the work within one cluster.
+// Package erasure erases records in a cluster, and waits until they have left its files and those of its mirrors' targets.
 package erasure
 
 import (
@@ -11,7 +10,9 @@ import (
 	"github.com/logd-io/logd/internal/clients/cli"
 	"github.com/logd-io/logd/internal/clients/erase"
 	"github.com/logd-io/logd/internal/clients/leaderconn"
+	"github.com/logd-io/logd/internal/wire/offsets"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/mirror"
 )
 
 // Options says what to erase, and how long to wait.
@@ -50,16 +51,16 @@ func Run(ctx context.Context, env cli.Env, connect *cli.Connect, o Options) (*Re
 	defer leader.Close()
 	leader.LearnServers(ctx)
 	source := j.newCluster(leader)
-	if err := j.find(ctx, source, o.Selection); err != nil {
-		return nil, err
-	}
-	if o.IsDryRun {
-		if err := source.plan.CheckCopies(); err != nil {
-			cli.Warn(env, "warning: "+cli.Explain(err).Error())
+	if o.Selection.Topic != "" && (o.IsDryRun || o.Approve != nil) {
+		found, err := j.search(ctx, source.calls.Preview)
+		if err != nil {
+			return nil, err
 		}
-		return newResult(source), nil
-	}
-	if source.plan != nil && o.Approve != nil {
+		j.Selection = found.Selection
+		source.noteFound(found)
+		if o.IsDryRun {
+			return j.newResult(source), found.Incomplete
+		}
 		if err := o.Approve(source); err != nil {
 			return nil, err
 		}
@@ -68,23 +69,23 @@ func Run(ctx context.Context, env cli.Env, connect *cli.Connect, o Options) (*Re
 }
 
 func (j *job) eraseEverywhere(ctx context.Context, source *Cluster, mirrors openMirrors) (*Result, error) {
-	if j.Selection.All {
-		// Erasing everything trims the topic, and a copy stops if its source trims records that it lacks.
-		for _, m := range mirrors {
-			if _, err := j.awaitCopies(ctx, m, source); err != nil {
-				return nil, fmt.Errorf("nothing was erased: mirror %s: %w", m.File, err)
-			}
-		}
+	// A broken mirror ends nothing: it must not leave the records in the source, or in the other targets.
+	before := make([]mirror.Status, len(mirrors))
+	failures := make([]error, len(mirrors))
+	for i, m := range mirrors {
+		before[i], failures[i] = m.status(ctx, "")
 	}
-	// The source comes first. Otherwise a mirror could still copy a record after its target was searched.
-	if err := source.run(ctx); err != nil {
+	if err := j.eraseInSource(ctx, source); err != nil {
 		return nil, err
 	}
-	// From here on an error ends nothing: one broken target must not leave the records in the other targets.
-	result := newResult(source)
+	result := j.newResult(source)
 	errs := []error{source.leftErr}
-	for _, m := range mirrors {
-		target, err := j.eraseInTarget(ctx, m, source)
+	for i, m := range mirrors {
+		var target *Cluster
+		err := failures[i]
+		if err == nil {
+			target, err = j.eraseInTarget(ctx, m, source, endsOf(before[i]))
+		}
 		if target != nil {
 			result.Mirrors = append(result.Mirrors, target)
 			if target.leftErr != nil {
@@ -96,7 +97,7 @@ func (j *job) eraseEverywhere(ctx context.Context, source *Cluster, mirrors open
 		}
 	}
 	errs = append(errs, j.wait(ctx, source))
-	result.noteRemains()
+	result.noteBuckets()
 	return result, errors.Join(errs...)
 }
 
@@ -110,6 +111,7 @@ func Compact(ctx context.Context, env cli.Env, connect *cli.Connect, t *logv1.To
 	defer leader.Close()
 	leader.LearnServers(ctx)
 	e := j.newCluster(leader)
+	e.calls.IsCompaction = true
 	started, err := e.calls.Compact(ctx, t.GetName(), t.GetId())
 	if err != nil {
 		return err
@@ -128,37 +130,41 @@ func (j *job) newCluster(leader *leaderconn.Client) *Cluster {
 	}
 }
 
-func (j *job) find(ctx context.Context, e *Cluster, s erase.Selection) (err error) {
-	if s.Topic == "" {
-		return nil
-	}
-	progress := cli.ShowCounter(j.env, "searching", "records")
-	defer progress.Stop()
-	e.calls.OnSearch = func(offsets uint64) { progress.Add(offsets) }
-	e.plan, err = e.calls.Find(ctx, s)
-	if err == nil {
-		e.noteFound()
-	}
-	return err
+// search makes an erasure or its preview.
+func (j *job) search(ctx context.Context, call func(context.Context, erase.Selection) (*erase.Result, error)) (*erase.Result, error) {
+	defer cli.ShowElapsed(j.env, "searching").Stop()
+	return call(ctx, j.Selection)
 }
 
-func (e *Cluster) run(ctx context.Context) (err error) {
-	var resp *logv1.EraseResponse
-	if e.plan == nil {
-		resp, err = e.calls.Purge(ctx)
-	} else {
-		resp, err = e.plan.Run(ctx)
-		e.leftErr = cli.Explain(e.plan.Check())
-		e.noteFound() // Run may have found copies that are newer than the search
+func (j *job) eraseInSource(ctx context.Context, e *Cluster) error {
+	if j.Selection.Topic == "" {
+		return e.purge(ctx)
 	}
+	erased, err := j.search(ctx, e.calls.Erase)
+	if err != nil {
+		return err
+	}
+	e.ClusterID = erased.ClusterID
+	e.ID = erased.ID
+	e.leftErr = erased.Incomplete
+	e.noteFound(erased)
+	return nil
+}
+
+func (e *Cluster) purge(ctx context.Context) error {
+	resp, err := e.calls.Purge(ctx)
 	e.ClusterID = resp.GetClusterId()
 	e.ID = resp.GetErasureId()
 	return err
 }
 
-func (e *Cluster) noteFound() {
+func (e *Cluster) noteFound(found *erase.Result) {
 	e.Topics = nil
-	for _, f := range e.plan.Found() {
-		e.Topics = append(e.Topics, Topic{f.Topic, f.Offsets.Count(), f.Offsets.String(), f.Tombstones.String(), f.TombstoneAge.Seconds(), f.CompactionLag.Seconds(), f.KeepsKeys})
+	for _, t := range found.Topics {
+		erased := offsets.FromAPI(t.GetRanges())
+		e.Topics = append(e.Topics, Topic{
+			Name: t.GetTopic(), Records: erased.Count(), Offsets: erased.String(), Tombstones: offsets.FromAPI(t.GetTombstones()).String(),
+			TombstoneAge: float64(t.GetTombstoneSeconds()), CompactionLag: float64(t.GetCompactionLagSeconds()), KeepsKeys: t.GetKeepsKeys(),
+		})
 	}
 }

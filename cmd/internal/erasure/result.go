@@ -27,8 +27,7 @@ type Cluster struct {
 	HasBucket  bool     `json:"-"` // known only after a wait
 
 	calls   *erase.Cluster
-	plan    *erase.Plan // nil: no records are selected
-	leftErr error       // why the selected key or a copy remains
+	leftErr error // why the selected key or a copy remains
 }
 
 // Topic lists the erased records of one topic.
@@ -49,19 +48,19 @@ type PendingMember struct {
 	Reason string `json:"reason"`
 }
 
-func newResult(source *Cluster) *Result {
-	return &Result{
-		Cluster: source,
-		Mirrors: []*Cluster{},
-		Remains: []string{"backups", "mirrors not given with -mirror", "topic names", "the disks of removed nodes"},
+func (j *job) newResult(source *Cluster) *Result {
+	remains := []string{"backups", "older records that only a mirror's target keeps", "topic names", "the disks of removed nodes"}
+	if len(j.Mirrors) > 0 {
+		remains[1] = "older records that only the targets of other mirrors keep"
 	}
+	if j.Selection.Topic == "" {
+		remains = append(remains, "the dead letters of deleted topics")
+	}
+	return &Result{Cluster: source, Mirrors: []*Cluster{}, Remains: remains}
 }
 
-// noteRemains adds the copies that depend on what the erasure has found.
-func (r *Result) noteRemains() {
-	if r.plan == nil {
-		r.Remains = append(r.Remains, "the dead letters of deleted topics")
-	}
+// noteBuckets adds the copies that only a wait reveals.
+func (r *Result) noteBuckets() {
 	if r.HasBucket || slices.ContainsFunc(r.Mirrors, func(target *Cluster) bool { return target.HasBucket }) {
 		r.Remains = append(r.Remains, "old versions and replicas of the bucket's objects")
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/logd-io/logd/internal/clients/erase"
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/wire/apiconf"
+	"github.com/logd-io/logd/internal/wire/offsets"
 	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/internal/wire/recordjson"
 )
@@ -32,7 +33,7 @@ type erasure struct {
 	topic     string // a bare name
 	partition *int   // nil: the line names none
 	key       []byte
-	offsets   erase.Offsets
+	offsets   offsets.Set
 }
 
 // ReadErasures reads a file with a JSON object on each line, like {"key":"ann"} or {"partition":2,"offsets":"3,17"}. A line for the
@@ -132,7 +133,7 @@ func (e *erasure) setField(name string, value json.RawMessage) error {
 		text := string(value) // a number needs no quotes
 		_ = json.Unmarshal(value, &text)
 		var err error
-		e.offsets, err = erase.ParseOffsets(text)
+		e.offsets, err = offsets.Parse(text)
 		return err
 	}
 	return errors.New(`the fields are "key", "offsets", "partition" and "topic"`)
@@ -194,7 +195,7 @@ type selection struct {
 // selections returns what to erase in the private node. It leaves out offsets and partitions that are newer than the source.
 func (j *job) selections(imported *description) (all []selection, _ error) {
 	var byKey []selection
-	offsets := map[string][]erase.Range{}
+	ranges := map[string][]offsets.Range{}
 	for _, e := range j.Erasures.lines {
 		name := j.rename(e.topic)
 		switch {
@@ -210,7 +211,7 @@ func (j *job) selections(imported *description) (all []selection, _ error) {
 		end := imported.row(record.RowName(name, partition)).GetNext()
 		row := record.PartitionName(name, partition)
 		for _, r := range e.offsets {
-			offsets[row] = append(offsets[row], erase.Range{First: r.First, Next: min(r.Next, end)})
+			ranges[row] = append(ranges[row], offsets.Range{First: r.First, Next: min(r.Next, end)})
 		}
 	}
 	// Dead letters go first. The erasure of their originals fails at a letter of which it cannot tell whether it is a copy,
@@ -218,8 +219,8 @@ func (j *job) selections(imported *description) (all []selection, _ error) {
 	byDepth := func(a, b string) int {
 		return cmp.Or(strings.Count(b, record.DeadSuffix)-strings.Count(a, record.DeadSuffix), strings.Compare(a, b))
 	}
-	for _, row := range slices.SortedFunc(maps.Keys(offsets), byDepth) {
-		if set := erase.Join(offsets[row]); len(set) > 0 {
+	for _, row := range slices.SortedFunc(maps.Keys(ranges), byDepth) {
+		if set := offsets.Join(ranges[row]); len(set) > 0 {
 			all = append(all, selection{Selection: erase.Selection{Topic: row, Offsets: set}})
 		}
 	}
@@ -231,20 +232,15 @@ func (n *privateNode) erase(ctx context.Context, selections []selection) (done t
 	calls := &erase.Cluster{Conn: n.calls.leader.Conn(), Timeout: nodeTimeout}
 	var purge uint64
 	for _, s := range selections {
-		plan, err := calls.Find(ctx, s.Selection)
+		erased, err := calls.Erase(ctx, s.Selection)
 		if err != nil {
 			return done, err
+		} else if erased.Incomplete != nil {
+			return done, erased.Incomplete
 		}
-		resp, err := plan.Run(ctx)
-		if err := cmp.Or(err, plan.Check()); err != nil {
-			return done, err
-		}
-		purge = resp.GetErasureId()
-		before := done.Records
-		for _, found := range plan.Found() {
-			done.Records += found.Offsets.Count()
-		}
-		if s.Key != nil && done.Records == before {
+		purge = erased.ID
+		done.Records += erased.Records()
+		if s.Key != nil && erased.Records() == 0 {
 			done.Unmatched = append(done.Unmatched, s.line)
 		}
 	}

@@ -8,16 +8,16 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/internal/clients/erase"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/wire/offsets"
 )
 
 func TestAListOfErasures(t *testing.T) {
 	list := erasures(t, "{\"key\":\"ann\"}\r\n\n  {\"partition\":2, \"offsets\":\"3, 17-18\"} \n"+`{"topic":"orders.dead","offsets":4}`+"\n"+`{"key":{"base64":"/w=="}}`)
 	require.Equal(t, []erasure{
 		{line: 1, topic: "orders", key: []byte("ann")},
-		{line: 3, topic: "orders", partition: new(2), offsets: erase.Offsets{{First: 3, Next: 4}, {First: 17, Next: 19}}},
-		{line: 4, topic: "orders.dead", offsets: erase.Offsets{{First: 4, Next: 5}}},
+		{line: 3, topic: "orders", partition: new(2), offsets: offsets.Set{{First: 3, Next: 4}, {First: 17, Next: 19}}},
+		{line: 4, topic: "orders.dead", offsets: offsets.Set{{First: 4, Next: 5}}},
 		{line: 5, topic: "orders", key: []byte{0xff}},
 	}, list.lines)
 }

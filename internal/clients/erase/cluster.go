@@ -1,11 +1,9 @@
 package erase
 
 import (
-	"bytes"
 	"context"
-	"errors"
 	"fmt"
-	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -29,11 +27,12 @@ type Cluster struct {
 	Conn grpc.ClientConnInterface
 	// Timeout limits one attempt, and how long a call is retried.
 	Timeout time.Duration
-	// OnSearch gets the number of offsets that a search has just passed. OnDelay gets the current reasons for a wait. Both may be nil.
-	OnSearch func(offsets uint64)
-	OnDelay  func(reasons []string)
+	// OnDelay gets the current reasons for a wait. It may be nil.
+	OnDelay func(reasons []string)
 	// OnBackup is called every few seconds while a member waits for a backup. It may be nil.
 	OnBackup func()
+	// IsCompaction makes a wait ignore the original files that logd recover has kept. They matter only to an erasure.
+	IsCompaction bool
 
 	hasResponded bool // until then, a failed connection probably means a wrong address
 }
@@ -43,12 +42,6 @@ func (c *Cluster) topics() logv1.TopicsClient { return logv1.NewTopicsClient(c.C
 func (c *Cluster) delay(reasons ...string) {
 	if c.OnDelay != nil {
 		c.OnDelay(reasons)
-	}
-}
-
-func (c *Cluster) searched(r Range) {
-	if c.OnSearch != nil && r.First < r.Next {
-		c.OnSearch(r.Next - r.First)
 	}
 }
 
@@ -96,8 +89,8 @@ func call[Req, Resp any](ctx context.Context, c *Cluster, method func(context.Co
 	return resp, err
 }
 
-// describe returns a topic as the leader has it, or nil.
-func (c *Cluster) describe(ctx context.Context, name string) (t *logv1.Topic, err error) {
+// Describe returns a topic as the leader has it, or nil.
+func (c *Cluster) Describe(ctx context.Context, name string) (t *logv1.Topic, err error) {
 	err = c.retry(ctx, func(ctx context.Context, _ func()) (err error) {
 		t, err = topiclist.Find(ctx, c.topics(), name)
 		return err
@@ -107,117 +100,9 @@ func (c *Cluster) describe(ctx context.Context, name string) (t *logv1.Topic, er
 
 // HasRecords reports whether a topic may store any record. So may one that the caller cannot see.
 func (c *Cluster) HasRecords(ctx context.Context, name string) (bool, error) {
-	t, err := c.describe(ctx, name)
-	mayHavePins := t.GetKeepUnfinished() && t.GetNext() > 0 // pinned_jobs does not count dead jobs
+	t, err := c.Describe(ctx, name)
+	mayHavePins := t.GetQueues() > 0 && t.GetNext() > 0 // pinned_jobs does not count dead jobs
 	return t == nil || t.GetLowest() < t.GetNext() || mayHavePins, err
-}
-
-func (c *Cluster) queues(ctx context.Context, topic string) (names []string, _ error) {
-	for req := (&logv1.ListConsumersRequest{Topic: topic}); ; {
-		page, err := call(ctx, c, c.topics().ListQueues, req)
-		for _, q := range page.GetQueues() {
-			names = append(names, q.GetName())
-			req.AfterTopic = q.GetTopic()
-			req.AfterName = q.GetName()
-		}
-		if !page.GetMore() {
-			return names, err
-		}
-	}
-}
-
-// read passes on the records of a range that exist, in any order, and some twice.
-func (c *Cluster) read(ctx context.Context, t *logv1.Topic, r Range, each func(*logv1.Record)) error {
-	lowest := t.GetLowest()
-	for at := max(r.First, lowest); at < r.Next; {
-		err := c.retry(ctx, func(ctx context.Context, extend func()) error {
-			stream, err := c.topics().ConsumeStream(ctx, &logv1.TopicConsumeRequest{Topic: t.GetName(), TopicId: t.GetId(), Offset: at, WithHoles: true})
-			for err == nil && at < r.Next {
-				var resp *logv1.ConsumeResponse
-				resp, err = stream.Recv()
-				if err == nil {
-					extend()
-					next := resp.GetHoleEnd()
-					if rec := resp.GetRecord(); rec != nil {
-						next = rec.GetOffset() + 1
-						each(rec)
-					}
-					c.searched(Range{at, next})
-					at = next
-				}
-			}
-			// A stream that ends early has not shown the whole range, and the rest may have copies.
-			if errors.Is(err, io.EOF) {
-				return io.ErrUnexpectedEOF
-			}
-			return err
-		})
-		info, _ := apierr.From(err)
-		if gone, ok := errors.AsType[apierr.OutOfRange](info.Err()); ok && gone.Lowest > at {
-			// Retention has overtaken the search. Queues may pin what it has passed, so readJobs must cover that too.
-			at, lowest = gone.Lowest, gone.Lowest
-		} else if err != nil && info.Reason != apierr.ReasonTombstonesMissed { // a search needs no tombstones, so it resumes
-			return fmt.Errorf("search topic %s: %w", t.GetName(), err)
-		}
-	}
-	// A stream begins at the lowest offset. Without readJobs, the pinned records below it would stay.
-	r.Next = min(r.Next, lowest)
-	if r.First >= r.Next || !t.GetKeepUnfinished() {
-		return nil
-	}
-	return c.readJobs(ctx, t.GetName(), r, each)
-}
-
-// readKey is read for all that the topic stores of a key, including tombstones. The node uses its index, or scans.
-func (c *Cluster) readKey(ctx context.Context, t *logv1.Topic, key []byte, r Range, each func(*logv1.Record)) error {
-	filter := func(rec *logv1.Record) {
-		if rec.GetOffset() < r.Next && bytes.Equal(rec.GetKey(), key) {
-			each(rec)
-		}
-	}
-	req := &logv1.ReadKeyRequest{Topic: t.GetName(), TopicId: t.GetId(), Key: key, Offset: r.First, Linearizable: true, WithDeleted: true}
-	for hasMore := true; hasMore && req.Offset < r.Next; {
-		page, err := call(ctx, c, logv1.NewKeysClient(c.Conn).Read, req)
-		if err != nil {
-			return fmt.Errorf("search topic %s: %w", t.GetName(), err)
-		}
-		for _, rec := range page.GetRecords() {
-			filter(rec)
-		}
-		c.searched(Range{max(req.Offset, t.GetLowest()), page.GetNext()})
-		req.Offset = page.GetNext()
-		hasMore = page.GetMore()
-	}
-	if !t.GetKeepUnfinished() {
-		return nil
-	}
-	now, err := c.describe(ctx, t.GetName()) // the lowest offset may have overtaken the search
-	if err != nil {
-		return err
-	}
-	return c.readJobs(ctx, t.GetName(), Range{r.First, min(r.Next, now.GetLowest())}, filter)
-}
-
-// readJobs is read for the records that only queues keep.
-func (c *Cluster) readJobs(ctx context.Context, topic string, r Range, each func(*logv1.Record)) error {
-	queues, err := c.queues(ctx, topic)
-	for _, queue := range queues {
-		for at, hasMore := r.First, true; hasMore && at < r.Next; {
-			page, err := call(ctx, c, logv1.NewJobsClient(c.Conn).List, &logv1.ListJobsRequest{Topic: topic, Queue: queue, Offset: at})
-			if err != nil {
-				return fmt.Errorf("search queue %s of topic %s: %w", queue, topic, err)
-			}
-			for _, j := range page.GetJobs() {
-				at = j.GetOffset() + 1
-				if at <= r.Next && j.GetRecord() != nil {
-					j.Record.Offset = j.GetOffset()
-					each(j.GetRecord())
-				}
-			}
-			hasMore = page.GetMore()
-		}
-	}
-	return err
 }
 
 // Purge makes the members remove from their files all that is deleted so far.
@@ -227,7 +112,7 @@ func (c *Cluster) Purge(ctx context.Context) (*logv1.EraseResponse, error) {
 
 // Compact starts the compaction of all that a topic with keys has now. id is as in Selection.
 func (c *Cluster) Compact(ctx context.Context, topic string, id uint64) (*logv1.EraseResponse, error) {
-	t, err := c.describe(ctx, topic)
+	t, err := c.Describe(ctx, topic)
 	if err != nil {
 		return nil, err
 	} else if t != nil && t.GetKeys() == logv1.KeyMode_KEY_MODE_UNSPECIFIED {
@@ -279,6 +164,10 @@ func (c *Cluster) wait(ctx context.Context, id uint64, skipsBucket bool) (pendin
 	var reasons []string
 	for began := time.Now(); ; {
 		state, err := call(ctx, c, c.topics().GetErasure, &logv1.GetErasureRequest{ErasureId: id})
+		if err == nil && c.IsCompaction {
+			state.Pending = slices.DeleteFunc(state.Pending, (*logv1.PendingMember).GetAwaitsOperator)
+			state.Done = len(state.Pending) == 0
+		}
 		isOnlyBucket := len(state.GetPending()) == 1 && state.GetPending()[0].GetNodeId() == Bucket
 		switch {
 		case state.GetDone(), skipsBucket && isOnlyBucket:

@@ -35,7 +35,7 @@ func (p Pager) Describe(ctx context.Context, leader nodev1.MirrorClient, req *no
 		return nil, err
 	}
 	head := &nodev1.DescribeRequest{
-		Patterns: req.GetPatterns(), ErasuresOf: req.GetErasuresOf(), PageBytes: uint32(p.PageBytes), Format: protocol.Current,
+		Patterns: req.GetPatterns(), ErasuresOf: req.GetErasuresOf(), Erased: req.GetErased(), PageBytes: uint32(p.PageBytes), Format: protocol.Current,
 		QueueDetail: cmp.Or(req.GetQueueDetail(), nodev1.QueueDetail_QUEUE_DETAIL_HEADS),
 	}
 	w := pages.NewWriter(head, p.PageBytes, func(page *nodev1.DescribeRequest) error {

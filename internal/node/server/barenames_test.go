@@ -175,7 +175,6 @@ func TestAnErasureLearnsOfTheLettersOfEachPartition(t *testing.T) {
 	call(r.root.DeleteTopic(r.ctx, &logv1.DeleteTopicRequest{Topic: "orders"})).ok(t)
 	call(r.root.CreateTopic(r.ctx, &logv1.CreateTopicRequest{Topic: "orders"})).ok(t)
 	require.Equal(t, apierr.Partitioned{Topic: "orders.dead", Partitions: 2}, call(r.root.GetErasure(r.ctx, &logv1.GetErasureRequest{Topic: "orders"})).refusal(t))
-	require.True(t, call(r.root.Erase(r.ctx, &logv1.EraseRequest{Topic: "orders"})).ok(t).HasDeadLetters)
-	call(r.root.TrimTopic(r.ctx, &logv1.TrimTopicRequest{Topic: "orders:0.dead", Before: 1})).ok(t)
-	require.True(t, call(r.root.Erase(r.ctx, &logv1.EraseRequest{Topic: "orders:0"})).ok(t).HasDeadLetters, "orders:1.dead has lost its partition")
+	erased := call(r.root.Erase(r.ctx, &logv1.EraseRequest{Topic: "orders", All: true})).ok(t).GetTopics()
+	require.Equal(t, "orders:1.dead", erased[len(erased)-1].GetTopic(), "it has lost its partition")
 }

@@ -133,7 +133,13 @@ func (m *simModel) judgeKey(p *record.Part) (machine.Verdict, record.Offset) {
 		begins += begin
 		isWritten = isWritten || slices.ContainsFunc(partition.byKey[key], func(at record.Offset) bool { return at >= begin })
 	}
-	switch end := holderOf(scope, key).endOf(key); {
+	holder := holderOf(scope, key)
+	end := holder.endOf(key)
+	// A key whose value is erased counts as absent. The erasure may have come after the lookup.
+	if end > 0 && holder.records[end-1].erasedBy != 0 && !isWritten && p.If.Expect != record.ExpectOffset && !p.If.Found.Exists {
+		end = 0
+	}
+	switch {
 	case !isWritten && (p.If.Found.TopicID != scope[0].id || p.If.Found.Next != begins), !isWritten && m.hasNewerTombstones(p.If.Found):
 		return machine.LookupOutdated, 0
 	case p.If.Expect == record.ExpectAbsent && end > 0, p.If.Expect == record.ExpectPresent && end == 0,

@@ -14,6 +14,7 @@ import (
 	"github.com/logd-io/logd/internal/replica"
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/machine"
+	"github.com/logd-io/logd/internal/replica/state/manifest"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/wire/apiconf"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
@@ -33,6 +34,8 @@ type Replica interface {
 	StartTopic(ctx context.Context, name string, first record.Offset) error
 	ChangeMirror(ctx context.Context, c entry.MirrorChange) (machine.Verdict, error)
 	Copy(ctx context.Context, source string, batches []entry.CopiedBatch) error
+	Erase(ctx context.Context, topic string, erase manifest.Erase) (purge uint64, _ error)
+	TrimTopic(ctx context.Context, name string, id uint64, before record.Offset) error
 	ReadState(read func(*machine.Machine)) (ok bool)
 }
 
@@ -50,6 +53,8 @@ type Service struct {
 	DeclaredTopic func(name string) (record.TopicConfig, bool)
 	// Protected returns this node's topics.protect.
 	Protected func() entry.Patterns
+
+	oversized oversizedRecords
 }
 
 // StartTopic sets the next offset of an empty or missing topic.
@@ -65,6 +70,14 @@ func (s *Service) StartTopic(ctx context.Context, req *nodev1.StartTopicRequest)
 // Copy appends batches from the source cluster to this cluster's copies of their topics. The source has accepted the
 // records, so this node's max_record_size does not apply.
 func (s *Service) Copy(ctx context.Context, req *nodev1.CopyRequest) (*nodev1.CopyResponse, error) {
+	for _, e := range req.GetErasures() {
+		if err := s.followErasure(ctx, req.GetSource(), e); err != nil {
+			return nil, err
+		}
+	}
+	if len(req.GetErasures()) > 0 && len(req.GetBatches()) == 0 {
+		return &nodev1.CopyResponse{}, nil
+	}
 	by := call.CallerOf(ctx)
 	batches := make([]entry.CopiedBatch, len(req.GetBatches()))
 	for i, b := range req.GetBatches() {
@@ -105,7 +118,9 @@ func (s *Service) Copy(ctx context.Context, req *nodev1.CopyRequest) (*nodev1.Co
 			return nil, err
 		}
 	}
-	return &nodev1.CopyResponse{}, s.Replica.Copy(ctx, req.GetSource(), batches)
+	err := s.Replica.Copy(ctx, req.GetSource(), batches)
+	s.oversized.note(by, s.Catalog, batches, err)
+	return &nodev1.CopyResponse{}, err
 }
 
 // ChangeLink changes the link to another cluster. The caller administers the whole cluster.

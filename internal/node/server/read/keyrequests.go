@@ -199,9 +199,11 @@ func (k *keyCall) encodeResults() ([]byte, error) {
 	var result []byte
 	for i, b := range k.page.Records {
 		result = result[:0]
-		if b.Count > 0 {
-			result = k.appendRecord(result, b)
+		if rec, _, _ := record.Cut(b.Records); b.Count == 0 || record.IsPlaceholder(rec) { // the key is absent
+			out = protowire.AppendBytes(protowire.AppendTag(out, resultsField, protowire.BytesType), nil)
+			continue
 		}
+		result = k.appendRecord(result, b)
 		if number, id := k.partitionOf(i); id != 0 {
 			var err error
 			result, err = proto.MarshalOptions{}.MarshalAppend(result, &logv1.KeyResult{Partition: number, PartitionId: id})

@@ -14,6 +14,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/store/pack"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/internal/wire/recorderr"
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
@@ -74,6 +75,9 @@ func (s *Service) keyForClient(ctx context.Context, in *call.Frame, parse keyPar
 	out, err := pack.Await(ctx, k.bucketWait(), func() ([]byte, error) { return k.respond(ctx, 0, progress.LinearizableTimeout) })
 	if err == nil && out == nil {
 		return nil, apierr.KeyNotFound{Topic: k.name}
+	}
+	if err == nil && k.isOneRecord { // a proxy checks that itself, once its session has the response's position
+		err = recorderr.RefuseErased(k.name, out)
 	}
 	return call.Response(out), k.translateError(err)
 }

@@ -106,6 +106,11 @@ func (svc *Service) readKeyOnce(ctx context.Context, req keyRequest, how keyFetc
 		return nil, apierr.KeyNotFound{Topic: t.name}
 	}
 	svc.relay.Rates.ChargeRead(principal, len(got.GetResponse()))
+	if !how.isPage {
+		if err := recorderr.RefuseErased(t.name, got.GetResponse()); err != nil {
+			return nil, err
+		}
+	}
 	return &relay.EncodedMessage{Data: mem.BufferSlice{mem.SliceBuffer(got.GetResponse())}}, nil
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/logd-io/logd/internal/proxy/calls/leader"
 	"github.com/logd-io/logd/internal/proxy/calls/relay"
 	"github.com/logd-io/logd/internal/wire/apiconf"
+	"github.com/logd-io/logd/internal/wire/offsets"
 	"github.com/logd-io/logd/internal/wire/topiclist"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -76,19 +77,45 @@ func (svc *Service) TrimTopic(ctx context.Context, req *logv1.TrimTopicRequest, 
 	return leader.Invoke[logv1.Topic](ctx, c, logv1.Topics_TrimTopic_FullMethodName, req)
 }
 
-// Erase returns the id of the erasure.
+// Erase returns what the leader has erased.
 func (svc *Service) Erase(ctx context.Context, req *logv1.EraseRequest, servedBy *string) (*logv1.EraseResponse, error) {
 	c := svc.call(leader.Once, servedBy)
-	// By name alone, a retry could erase the same offsets of a new topic.
-	if req.GetTopicId() != 0 || len(req.GetRanges()) == 0 {
+	// By name alone, a retry could erase the same offsets, or all records, of a new topic.
+	if req.GetTopicId() != 0 || len(req.GetRanges()) == 0 && !req.GetAll() {
 		c.Kind = leader.Repeatable
 	}
-	return leader.Invoke[logv1.EraseResponse](ctx, c, logv1.Topics_Erase_FullMethodName, req)
+	if !offsets.SelectsRecords(req) {
+		return leader.Invoke[logv1.EraseResponse](ctx, c, logv1.Topics_Erase_FullMethodName, req)
+	}
+	resp := new(logv1.EraseResponse)
+	if err := svc.search(ctx, c, logv1.Topics_Erase_FullMethodName, req, resp); err != nil {
+		return nil, err
+	}
+	return resp, offsets.CheckSearched(resp)
 }
 
-// GetErasure returns the progress of an erasure.
+// GetErasure returns the progress of an erasure, or a preview.
 func (svc *Service) GetErasure(ctx context.Context, req *logv1.GetErasureRequest, servedBy *string) (*logv1.GetErasureResponse, error) {
-	return leader.Invoke[logv1.GetErasureResponse](ctx, svc.call(leader.Read, servedBy), logv1.Topics_GetErasure_FullMethodName, req)
+	c := svc.call(leader.Read, servedBy)
+	if req.GetPreview() == nil {
+		return leader.Invoke[logv1.GetErasureResponse](ctx, c, logv1.Topics_GetErasure_FullMethodName, req)
+	}
+	resp := new(logv1.GetErasureResponse)
+	return resp, svc.search(ctx, c, logv1.Topics_GetErasure_FullMethodName, req, resp)
+}
+
+// search makes a call that may scan a topic. So the hold timeout limits only its waits for a leader.
+func (svc *Service) search(ctx context.Context, c leader.Call, method string, req, resp any) error {
+	principal, err := svc.relay.Principal(ctx)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(svc.relay.Ending(), cancel)()
+	return relay.WithPushback(ctx, c.Repeat(ctx, principal, func(ctx context.Context, conn grpc.ClientConnInterface) error {
+		return conn.Invoke(ctx, method, req, resp, grpc.StaticMethod(), relay.AnySize)
+	}))
 }
 
 // DeleteTopic returns the leader's response to a deletion.

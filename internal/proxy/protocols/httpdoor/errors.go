@@ -75,6 +75,9 @@ func problemOf(err error) *problem {
 	if info.Metadata[apierr.KeyTooLarge] != "" {
 		p.status = http.StatusRequestEntityTooLarge
 	}
+	if info.Reason == apierr.ReasonKeyNotFound && info.Metadata[apierr.KeyErased] != "" {
+		p.status = http.StatusGone
+	}
 	return p
 }
 

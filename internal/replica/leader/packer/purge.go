@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/internal/base/wait"
+	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/manifest"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/wire/record"
@@ -149,6 +150,12 @@ const backupReason = "waits up to two hours for "
 // AwaitsBackup reports whether a reason of Unpurged names a backup.
 func AwaitsBackup(reason string) bool { return strings.HasPrefix(reason, backupReason) }
 
+// originalsReason precedes the folders with the original files of a salvage.
+const originalsReason = "keeps the original files from before a recovery, which no erasure reaches; remove "
+
+// AwaitsOperator reports whether a reason of Unpurged names such folders.
+func AwaitsOperator(reason string) bool { return strings.HasPrefix(reason, originalsReason) }
+
 // awaitedBackups asks the members that lack a purge for the backups that delay it.
 func (p *Packer) awaitedBackups(ctx context.Context, statuses map[string]Status, purge uint64) map[string]Status {
 	ids := slices.DeleteFunc(slices.Sorted(maps.Keys(statuses)), func(id string) bool { return statuses[id].Purged >= purge })
@@ -163,13 +170,19 @@ func (p *Packer) Unpurged(ctx context.Context, purge uint64) map[string]string {
 	statuses := p.Statuses(ctx, members)
 	reasons := make(map[string]string)
 	backups := p.awaitedBackups(ctx, statuses, purge)
+	kept := p.askAll(ctx, members, &request{op: opOriginals})
 	for _, id := range members {
+		_, hasLooked := kept[id]
 		if statuses[id].hasBucket && v.Bucket.Tokens != "" && v.Bucket.Purged < purge {
 			reasons[BucketMember] = p.whyBucketIsUnpurged(v)
 		}
 		switch s, ok := statuses[id]; {
 		case !ok:
 			reasons[id] = "does not respond; start it, or remove it and wipe its disk"
+		case s.Purged >= purge && kept[id].originals != "":
+			reasons[id] = originalsReason + kept[id].originals
+		case s.Purged >= purge && !hasLooked && p.Catalog.Format() >= entry.Format6: // a node of format 5 may not know the call
+			reasons[id] = "has not listed its data directory"
 		case s.Purged >= purge:
 		case s.Failure != "":
 			reasons[id] = "leads, and cannot write packs: " + s.Failure

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"strings"
 	"sync"
 	"time"
 
@@ -26,6 +27,7 @@ const (
 	opFlush
 	opFiles
 	opBackup // no part of opStatus, since an older leader refuses a response with an unknown field
+	opOriginals
 
 	keepAlive   = 2 * time.Second
 	idleTimeout = 10 * time.Second
@@ -68,6 +70,7 @@ type Status struct {
 	bucket    manifest.Bucket   // opFiles
 	hasBucket bool
 	backup    string // opBackup: see Catalog.AwaitedBackup
+	originals string // opOriginals: see pack.Store.KeptOriginals
 }
 
 type response struct {
@@ -91,6 +94,7 @@ func (r *response) fields(c *row.Codec) {
 	row.Message(c, 12, &r.bucket, (*manifest.Bucket).Fields)
 	c.Bool(13, &r.hasBucket)
 	c.String(14, &r.backup)
+	c.String(15, &r.originals)
 }
 
 // refusedError is the error of a peer that has responded.
@@ -226,6 +230,10 @@ func (p *Packer) handle(ctx context.Context, peer string, req *request) (s Statu
 		}
 	case opBackup:
 		s.backup = p.Catalog.Holds.AwaitedBackup()
+	case opOriginals:
+		var dirs []string
+		dirs, err = p.packs.KeptOriginals()
+		s.originals = strings.Join(dirs, " and ")
 	case opFlush:
 		p.FlushSoon()
 	default:

@@ -31,3 +31,19 @@ func (t *Table) Erase(from, to record.Offset, isCopy bool, budget int) (e Effect
 	}
 	return e
 }
+
+// EraseErrors takes the errors from up to budget dead jobs whose dead letters are erased, and returns how many it has changed.
+func (t *Table) EraseErrors(isErased func(letter record.Offset) bool, budget int) (changed int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for j := t.firstFrom(Dead, 0); j != nil && changed < budget; j = t.firstFrom(Dead, j.End()) {
+		if j.LastError() != "" && isErased(j.Link) {
+			t.remove(j)
+			kept := *j
+			kept.setLastError("")
+			t.insert(kept)
+			changed++
+		}
+	}
+	return changed
+}

@@ -2,7 +2,9 @@ package machine
 
 import (
 	"slices"
+	"strings"
 
+	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/manifest"
 	"github.com/logd-io/logd/internal/wire/record"
 )
@@ -16,6 +18,12 @@ func (m *Machine) erase(e *manifest.Erase, result *Result) Verdict {
 	switch {
 	case t == nil && e.Ranges != nil:
 		return NotFound
+	case e.Followed != 0 && (t == nil || !t.IsCopy()):
+		// After a promotion, the source's offsets may name this cluster's own records.
+		return NotFollowing
+	case e.Followed != 0 && e.Ranges == nil:
+		s.noteFollowed(t.ID, e.Followed)
+		return Accepted
 	case e.Ranges != nil && IsRestoring(s.links, t.Name):
 		// The restore would bring the records back, or has yet to copy some of them.
 		return Restoring
@@ -38,6 +46,10 @@ func (m *Machine) erase(e *manifest.Erase, result *Result) Verdict {
 	}
 	if e.Ranges == nil {
 		return Accepted
+	}
+	if s.Format >= entry.Format6 {
+		s.rememberErasure(e)
+		m.eraseErrorsOfLetters(t, result)
 	}
 	if e.Time != 0 {
 		s.erased.note(t.Name, e.Time)
@@ -62,7 +74,30 @@ func (m *Machine) erase(e *manifest.Erase, result *Result) Verdict {
 	if m.rowsChanged >= rowBudget {
 		return TooManyJobs
 	}
+	if e.Followed != 0 {
+		s.noteFollowed(t.ID, e.Followed)
+	}
 	return Accepted
+}
+
+// eraseErrorsOfLetters takes the errors from the dead jobs whose dead letters in t are erased. A letter has its job's error too.
+func (m *Machine) eraseErrorsOfLetters(t *Topic, result *Result) {
+	s := m.topics
+	source, isLetters := strings.CutSuffix(t.Name, record.DeadSuffix)
+	if !isLetters {
+		return
+	}
+	erased := s.packs.Erasures.In(t.ID, 0, t.Next)
+	isErased := func(letter record.Offset) bool { return len(erased.In(t.ID, letter, letter+1)) > 0 }
+	for _, name := range s.queues.of(source) {
+		if s.consumers.Get(name).JobRows == 0 {
+			continue
+		}
+		c := s.consumers.Edit(name)
+		m.rowsChanged += c.Jobs.EraseErrors(isErased, rowBudget-m.rowsChanged)
+		s.noteJobs(c)
+		result.touch(c)
+	}
 }
 
 // usesErased reports whether a mark would deliver or copy a record of t that was erased after its proposer had read it.

@@ -3,6 +3,8 @@ package machine
 import (
 	"cmp"
 	"errors"
+	"iter"
+	"math"
 	"slices"
 
 	"github.com/logd-io/logd/internal/replica/state/manifest"
@@ -87,4 +89,63 @@ func (h *erasureHistory) section() section {
 		h.weight += e.weight()
 		return nil
 	})}
+}
+
+// FollowedErasure returns the time of the last erasure in its origin that a copy has followed, or 0.
+func (t *Topic) FollowedErasure() int64 {
+	if e := &t.Erasures; e.followedLink == t.Origin.Link && e.followedID == t.Origin.ID {
+		return e.followed
+	}
+	return 0
+}
+
+// noteFollowed notes that a copy has followed the erasures of its origin up to a time.
+func (s *topics) noteFollowed(id uint64, time int64) {
+	t := s.byID.Edit(id)
+	t.Erasures.followed = max(t.FollowedErasure(), time)
+	t.Erasures.followedLink = t.Origin.Link
+	t.Erasures.followedID = t.Origin.ID
+	s.Changes++
+}
+
+// ErasuresAfter yields the erasures of a topic that follow a time, oldest first. The topic may be deleted. It yields none if one of
+// them is forgotten, so that no copy skips it unnoticed.
+func (m *Machine) ErasuresAfter(id uint64, time int64) iter.Seq[*PastErasure] {
+	if t, _ := m.TopicByID(id); m.topics == nil || t.Erasures.Forgotten > time || time == math.MaxInt64 {
+		return func(func(*PastErasure) bool) {}
+	}
+	return m.topics.erased.history.rows.Range(erasureKey{id, time + 1}, erasureKey{id, math.MaxInt64})
+}
+
+// rememberErasure adds an erasure with ranges to the history.
+func (s *topics) rememberErasure(e *manifest.Erase) {
+	h := &s.erased.history
+	t := s.byID.Edit(e.Topic)
+	// The leader repeats an entry that has many jobs.
+	if last := h.rows.Get(erasureKey{t.ID, t.Erasures.Last}); last != nil && last.IsAll == e.IsAll && slices.Equal(last.Ranges, e.Ranges) {
+		return
+	}
+	t.Erasures.Last = max(e.Time, t.Erasures.Last+1)
+	if t.IsCopy() {
+		t.Erasures.LastAsCopy = t.Erasures.Last
+	}
+	h.weight += h.rows.Insert(PastErasure{t.ID, t.Erasures.Last, slices.Clone(e.Ranges), e.IsAll}).weight()
+	if h.weight > maxHistoryWeight {
+		s.forgetErasures(maxHistoryWeight / 4 * 3)
+	}
+}
+
+// forgetErasures drops the oldest erasures, until the rest has at most that weight.
+func (s *topics) forgetErasures(weight int) {
+	h := &s.erased.history
+	for _, e := range slices.SortedStableFunc(h.rows.All, func(a, b *PastErasure) int { return cmp.Compare(a.Time, b.Time) }) {
+		if h.weight <= weight {
+			return
+		}
+		if s.byID.Get(e.Topic) != nil {
+			s.byID.Edit(e.Topic).Erasures.Forgotten = e.Time
+		}
+		h.weight -= e.weight()
+		h.rows.Delete(e.key())
+	}
 }

@@ -45,7 +45,11 @@ func (s *topics) erasureSections() []section {
 		return nil
 	}
 	check := func(e *lastErasure) error { return record.CheckTopic(e.name) }
-	return []section{{23, "last_erasures", s.erased.byName, loader(s.erased.byName, check)}}
+	sections := []section{{23, "last_erasures", s.erased.byName, loader(s.erased.byName, check)}}
+	if s.Format >= entry.Format6 {
+		sections = append(sections, s.erased.history.section())
+	}
+	return sections
 }
 
 // erasedName returns "orders" for "orders:2.dead".

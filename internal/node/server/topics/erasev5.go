@@ -5,11 +5,29 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/logd-io/logd/internal/node/server/erasure"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
+	"github.com/logd-io/logd/internal/wire/offsets"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 )
+
+// The programs of protocol 5 search for copies themselves. This file has the calls that only they make.
+
+// deleteKeyForV5 appends the tombstone of an erasure.
+func (s *Service) deleteKeyForV5(ctx context.Context, req *logv1.EraseRequest) (*logv1.EraseResponse, error) {
+	by, row, err := s.permitAtLeader(ctx, req.GetTopic())
+	if err != nil {
+		return nil, err
+	}
+	if offsets.SelectsRecords(req) {
+		return nil, apierr.Invalid{Field: "delete_key", Why: "it excludes ranges, key and all; use key alone"}
+	}
+	c := &erasing{Service: s, by: by}
+	offset, err := c.DeleteKey(ctx, erasure.Partition{ID: req.GetTopicId(), Row: row, Shown: req.GetTopic()}, req.GetDeleteKey())
+	return &logv1.EraseResponse{TombstoneOffset: offset}, err
+}
 
 // describeLetters tells a manager of a topic where an erasure has to search. A listing hides the topics on which the caller has
 // no permission, so without this it would take hidden letters for none.
@@ -82,13 +100,4 @@ func (s *Service) ownLetters(name string) (catalog.OwnLetters, error) {
 		return catalog.OwnLetters{}, err
 	}
 	return s.Catalog.Records.OwnLettersOf(t, dead), nil
-}
-
-// mayHaveLetters is true in doubt, since an erasure that has taken effect must not fail.
-func (s *Service) mayHaveLetters(name string) bool {
-	if name == "" {
-		return false
-	}
-	letters, err := s.findLetters(name)
-	return err != nil || len(letters.GetTopics()) > 0
 }

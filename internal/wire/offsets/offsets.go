@@ -1,4 +1,5 @@
-package erase
+// Package offsets has the sets of offsets that erasures name.
+package offsets
 
 import (
 	"cmp"
@@ -15,11 +16,11 @@ import (
 // Range is the offsets [First, Next).
 type Range struct{ First, Next uint64 }
 
-// Offsets is a set: ascending ranges that are not empty and do not touch.
-type Offsets []Range
+// Set is ascending ranges that are not empty and do not touch.
+type Set []Range
 
 // Join returns the set of the offsets in the ranges. It reuses their memory.
-func Join(ranges []Range) Offsets {
+func Join(ranges []Range) Set {
 	slices.SortFunc(ranges, func(a, b Range) int { return cmp.Compare(a.First, b.First) })
 	set := ranges[:0]
 	for _, r := range ranges {
@@ -34,8 +35,8 @@ func Join(ranges []Range) Offsets {
 	return set
 }
 
-// ParseOffsets parses a list like "3,17,20-29". A range includes both ends.
-func ParseOffsets(text string) (Offsets, error) {
+// Parse parses a list like "3,17,20-29". A range includes both ends.
+func Parse(text string) (Set, error) {
 	var ranges []Range
 	for item := range strings.SplitSeq(text, ",") {
 		from, to, isRange := strings.Cut(item, "-")
@@ -53,8 +54,8 @@ func ParseOffsets(text string) (Offsets, error) {
 	return Join(ranges), nil
 }
 
-// String returns the form that ParseOffsets reads.
-func (o Offsets) String() string {
+// String returns the form that Parse reads.
+func (o Set) String() string {
 	items := make([]string, len(o))
 	for i, r := range o {
 		items[i] = strconv.FormatUint(r.First, 10)
@@ -66,27 +67,38 @@ func (o Offsets) String() string {
 }
 
 // Count returns the number of offsets.
-func (o Offsets) Count() (n uint64) {
+func (o Set) Count() (n uint64) {
 	for _, r := range o {
 		n += r.Next - r.First
 	}
 	return n
 }
 
+// FromAPI returns the set of a message's ranges.
+func FromAPI(ranges []*logv1.OffsetRange) Set {
+	var set Set
+	for _, r := range ranges {
+		set = append(set, Range{r.GetFirst(), r.GetNext()})
+	}
+	return Join(set)
+}
+
 // ToAPI returns the ranges of an EraseRequest.
-func (o Offsets) ToAPI() (ranges []*logv1.OffsetRange) {
+func (o Set) ToAPI() (ranges []*logv1.OffsetRange) {
 	for _, r := range o {
 		ranges = append(ranges, &logv1.OffsetRange{First: r.First, Next: r.Next})
 	}
 	return ranges
 }
 
-func (o Offsets) has(offset uint64) bool {
+// Has reports whether the set has an offset.
+func (o Set) Has(offset uint64) bool {
 	i := sort.Search(len(o), func(i int) bool { return o[i].Next > offset })
 	return i < len(o) && o[i].First <= offset
 }
 
-func (o Offsets) below(end uint64) Offsets {
+// Below returns the offsets below end.
+func (o Set) Below(end uint64) Set {
 	o = slices.Clone(o)
 	for i := range o {
 		o[i].Next = min(o[i].Next, end)
@@ -94,8 +106,8 @@ func (o Offsets) below(end uint64) Offsets {
 	return Join(o)
 }
 
-// extend appends an offset to a list that is to be joined.
-func extend(ranges []Range, offset uint64) []Range {
+// Extend appends an offset to a list that is to be joined.
+func Extend(ranges []Range, offset uint64) []Range {
 	if last := len(ranges) - 1; last >= 0 && ranges[last].Next == offset {
 		ranges[last].Next++
 		return ranges

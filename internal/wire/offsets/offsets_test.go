@@ -1,4 +1,4 @@
-package erase
+package offsets
 
 import (
 	"fmt"
@@ -20,25 +20,25 @@ func TestParsedOffsetsAreExactlyThoseNamed(t *testing.T) {
 				want[first+i] = true
 			}
 		}
-		got, err := ParseOffsets(strings.Join(items, ", "))
+		got, err := Parse(strings.Join(items, ", "))
 		require.NoError(t, err)
 		require.EqualValues(t, len(want), got.Count(), items)
 		for offset := range uint64(40) {
-			require.Equal(t, want[offset], got.has(offset), items)
-			require.Equal(t, want[offset] && offset < 15, got.below(15).has(offset), items)
+			require.Equal(t, want[offset], got.Has(offset), items)
+			require.Equal(t, want[offset] && offset < 15, got.Below(15).Has(offset), items)
 		}
 	}
 	for _, text := range []string{"", "1,", "-1", "1-", "2-1", "1-2-3", "0x10", "1 2", "18446744073709551615"} {
-		_, err := ParseOffsets(text)
+		_, err := Parse(text)
 		require.Error(t, err, text)
 	}
 }
 
-func FuzzParseOffsets(f *testing.F) {
+func FuzzParse(f *testing.F) {
 	f.Add("17,3, 20-29,30")
 	f.Fuzz(func(t *testing.T, text string) {
-		if parsed, err := ParseOffsets(text); err == nil {
-			again, err := ParseOffsets(parsed.String())
+		if parsed, err := Parse(text); err == nil {
+			again, err := Parse(parsed.String())
 			require.NoError(t, err)
 			require.Equal(t, parsed, again)
 		}
