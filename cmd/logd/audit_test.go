@@ -98,7 +98,7 @@ func TestDigestsOutlastErasuresMirrorsAndRestores(t *testing.T) {
 	node := c.Nodes()[0]
 	node.Stop()
 	require.NoError(t, os.RemoveAll(node.Config().DataDir))
-	admin.ok("inspect import -name node1 -i", backup, node.Config().DataDir)
+	admin.ok("inspect import -no-gap -name node1 -i", backup, node.Config().DataDir)
 	require.NoError(t, node.Revive())
 	admin = adminShell(t, c, node)
 	admin.waitOutput("topic describe t", "Append Only: from offset 0")
