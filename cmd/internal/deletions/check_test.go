@@ -242,7 +242,7 @@ func (w *world) checkKey(t *topic, s *seenTopic) {
 	}
 	want := t.history(s.key)
 	isRight := s.newest == nil
-	if len(want) > 0 {
+	if len(want) > 0 && !t.records[want[len(want)-1]].isErased { // an erased value makes its key absent
 		isRight = s.newest != nil && s.newest.Offset == want[len(want)-1]
 	}
 	if !isRight || t.config.Keys == record.KeysHistory && !slices.Equal(s.history, want) {
