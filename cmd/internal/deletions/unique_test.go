@@ -43,6 +43,9 @@ func (w *world) addUnique(t *topic, key string) {
 // every queue.
 func (t *topic) isFreedByQueues(key string) bool {
 	newest := slices.Max(t.history(key))
+	if t.records[newest].isErased { // an erased value makes its key absent
+		return true
+	}
 	isUnique := false
 	for _, q := range t.queues {
 		if j := q.jobs[newest]; j != nil && j.diedAt.IsZero() {
