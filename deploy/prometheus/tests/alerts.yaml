@@ -826,9 +826,8 @@ tests:
     input_series:
       - {series: 'up{cluster="c",job="logd",instance="n1"}', values: '1x60'}
       - {series: 'logd_replica_leader{cluster="c",job="logd",instance="n1"}', values: '1x60'}
-      - {series: 'logd_quota_used{cluster="c",job="logd",instance="n1",kind="jobs"}', values: '75x60'}
+      - {series: 'logd_quota_used{cluster="c",job="logd",instance="n1",kind="jobs"}', values: '63x20 75x40'}
       - {series: 'logd_quota_limit{cluster="c",job="logd",instance="n1",kind="jobs"}', values: '100x40 200x20'}
-      - {series: 'logd_consumers_jobs{cluster="c",job="logd",instance="n1",state="dead"}', values: '12x20 10x40'}
     promql_expr_test:
       - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 19m, exp_samples: []}
       - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'

@@ -42,6 +42,16 @@ type holding struct {
 	overdue load   // past their age
 }
 
+// dropUnlimited forgets the parts to which no limit applies.
+func (h *holding) dropUnlimited(in keepInputs) {
+	if !in.sharesSize {
+		h.shared, h.pinned = load{}, 0
+	}
+	if in.limits.Age == 0 {
+		h.overdue = load{}
+	}
+}
+
 // relieve lets queues yield, and decides which topics are full. It looks only at the partitions whose jobs hold something.
 func (ks *keepers) relieve(ctx context.Context, b basis, now clock.Time) (err error) {
 	var pinned uint64
@@ -128,14 +138,8 @@ func (k *keeper) measureHolding(s *keepSurvey, in keepInputs, isAgeDue bool, now
 		k.holding = holding{}
 		return nil
 	}
-	if in.limits.Age == 0 {
-		k.holding.overdue = load{}
-	}
-	if !in.sharesSize {
-		k.holding.shared, k.holding.pinned = load{}, 0
-		if !isAgeDue {
-			return nil
-		}
+	if !in.sharesSize && !isAgeDue {
+		return nil
 	}
 	if err := k.measure(s); err != nil {
 		return err

@@ -98,6 +98,12 @@ func (k *keeper) check(ctx context.Context, b basis, in keepInputs, now clock.Ti
 	} else {
 		limits.Age = 0
 	}
+	k.holding.dropUnlimited(in)
+	if !isAgeDue && !in.sharesSize && !t.HasPins() && !t.IsFull && !t.Config.KeepUnfinished {
+		// No limit applies now. Every topic with a queue has a keeper, so a busy one must not cost a survey each round.
+		k.checked, k.isSettled, k.hasExpirable = in, true, t.HasRecords()
+		return nil
+	}
 	s, err := k.survey(queues)
 	if err == nil && t.Config.KeepUnfinished {
 		k.holding = holding{}
