@@ -65,7 +65,7 @@ func (s *Service) Describe(ctx context.Context, req *nodev1.DescribeRequest, res
 			head.Addresses = append(head.Addresses, address)
 		}
 	}
-	if err := s.describeErasures(ctx, req.GetErasuresOf(), head); err != nil {
+	if err := cmp.Or(s.describeErasures(ctx, req.GetErasuresOf(), head), s.describeHistory(ctx, req.GetErased(), head)); err != nil {
 		return err
 	}
 	consumers := newConsumerWriter(w, req, &state)
@@ -76,13 +76,14 @@ func (s *Service) Describe(ctx context.Context, req *nodev1.DescribeRequest, res
 	}
 	s.Catalog.Records.LearnFloors(ctx, pack.MaxWait, state.Topics...)
 	for _, t := range state.Topics {
-		if err := cmp.Or(permitMatch(call.CallerOf(ctx), t.Name), s.checkKeptNulls(&t, format), w.Err(), ctx.Err()); err != nil {
+		if err := cmp.Or(permitMatch(call.CallerOf(ctx), t.Name), s.checkKeptNulls(&t, format), checkFollowsErasures(&t, format), w.Err(), ctx.Err()); err != nil {
 			return err
 		}
 		described, err := s.describeTopic(t, req, state.Links)
 		if err != nil {
 			return err
 		}
+		s.describeErased(&t, described)
 		consumers.writeTopic(described, state.consumersOf(&t))
 	}
 	return nil

@@ -234,5 +234,6 @@ func (s *Service) describeTopic(t catalog.Topic) (*logv1.Topic, error) {
 		PinnedJobs: s.Catalog.Consumers.PinnedJobs(t), Indexing: s.Catalog.Keys.IsIndexing(&t), Cursors: uint32(cursors), Queues: uint32(queues),
 		AppendOnlyFrom: uint64(t.AppendOnlyFrom), TombstonesAwaitRecord: awaitsRecord, Protected: s.isProtected(t.Name),
 		Restoring: s.Catalog.CheckRestore(t.Name) != nil, GapOffsets: uint64(max(t.Next, e.Lowest)-e.Lowest) - t.Gaps().Count(e.Lowest, t.Next),
+		AgeRaises: describeRaises(&t),
 	}), nil
 }

@@ -62,11 +62,22 @@ func (p *PendingBatch) lookUp() {
 // noOffset is an offset that no record has.
 const noOffset = math.MaxInt64
 
-// checkErased makes c fail if it expects a record that is erased by now. The state machine cannot see that, so c then expects
-// noOffset. The verdict remains the machine's, since the group may be a duplicate.
+// checkErased tells c whether the key's newest record is erased by now, which the state machine cannot see. The key then counts as
+// absent, and a c that expects that record intact expects noOffset.
+// The verdict remains the machine's, since the group may be a duplicate.
 func (l *lookup) checkErased(topics *catalog.Catalog, c *record.KeyCondition) error {
 	inPartition := l.KeyLookup
 	inPartition.TopicID = l.HolderID()
+	if c.Expect != record.ExpectOffset {
+		err := topics.Keys.CheckErased(&l.ErasureCheck, inPartition)
+		if l.IsErased { // readers find no key, so a writer must be able to create it
+			c.Found = record.KeyLookup{TopicID: l.TopicID, Next: l.Next}
+		}
+		if c.Expect == record.ExpectAbsent {
+			return nil // the conflict is a safe result
+		}
+		return err
+	}
 	if !c.Holds(l.KeyLookup) {
 		_ = topics.Keys.CheckErased(&l.ErasureCheck, inPartition) // it only adds to the description of the conflict
 		return nil
