@@ -33,7 +33,7 @@ type Proxy struct {
 	Zone string `hcl:"zone,optional"`
 
 	// Where the proxy stores its addresses (addrs.json), the members (gossip.snapshot), the keys of jwt blocks and its
-	// cluster's id. It logs a change of cluster after a restart. Empty: it stores nothing.
+	// cluster's id. Empty: it stores nothing.
 	DataDir string `hcl:"data_dir,optional"`
 
 	Listener Listener `hcl:"listener,block"`

@@ -29,6 +29,7 @@ type loop struct {
 
 	cluster     string // the pinned uuid; only correctPin replaces it
 	isPinFinal  bool   // the pinned uuid is configured, or a view has confirmed it
+	former      string // Config.FormerID
 	isSupported bool   // a view has shown a protocol that the proxy works with; a node that replays its log does not undo that
 	format      uint32 // the highest that a view has shown
 	denial      string // from the newest view of the cluster
@@ -60,6 +61,7 @@ func newLoop(ctx context.Context, c *Control, workers *sync.WaitGroup) *loop {
 		seeds:        map[string]*seed{},
 		members:      map[string]*member{},
 		cluster:      c.cfg.ClusterID,
+		former:       c.cfg.FormerID,
 		isPinFinal:   c.cfg.ClusterID != "",
 		lastLeaderAt: time.Now(),
 	}

@@ -14,7 +14,7 @@ import (
 // publish puts a new table in place if it differs from the last.
 func (l *loop) publish(ms []*member, now time.Time) {
 	spec := route.Spec{
-		ClusterID: l.cluster, FormerID: l.c.cfg.FormerID, Format: l.format, Term: l.lead.term, Policy: l.c.cfg.Policy,
+		ClusterID: l.cluster, FormerID: l.former, Format: l.format, Term: l.lead.term, Policy: l.c.cfg.Policy,
 		Nodes: make(map[string]route.Upstream, len(ms)),
 	}
 	spec.TooOld = tooOld(ms)

@@ -97,15 +97,15 @@ func (l *loop) detectRewind(m *member, v *nodev1.ClusterView) {
 }
 
 // expectedCluster returns the pinned cluster or, until there is one, the cluster from before the start.
-func (l *loop) expectedCluster() string { return cmp.Or(l.cluster, l.c.cfg.FormerID) }
+func (l *loop) expectedCluster() string { return cmp.Or(l.cluster, l.former) }
 
 // isForeign reports whether v names a cluster that the proxy must not serve.
 func (l *loop) isForeign(v *nodev1.ClusterView) bool {
-	switch former := l.c.cfg.FormerID; {
+	switch {
 	case v.ClusterId == "":
 		return false
 	case l.cluster == "":
-		return former != "" && !continues(v, former)
+		return l.former != "" && !continues(v, l.former)
 	}
 	return v.ClusterId != l.cluster
 }
