@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/tlsconf"
@@ -68,4 +69,20 @@ func TestNoPrincipalsRequestIDAffectsAnothersWrite(t *testing.T) {
 		require.Equal(t, isRetry, got.ok(t).Duplicate, violation)
 		require.Equal(t, first.offset, got.ok(t).Offset, violation)
 	}
+}
+
+func TestAResetToALaterOffsetIsAudited(t *testing.T) {
+	r := startKafkaGroup(t)
+	r.fill("orders", "b", "c")
+	commit := func(generation uint32, member string, offset int64) []string {
+		req := &nodev1.CommitOffsetsRequest{Group: []byte("g"), Generation: -1, Offsets: []*nodev1.GroupOffset{{Topic: []byte("orders"), Offset: offset}}}
+		if member != "" {
+			req.Generation, req.MemberId = int32(generation), []byte(member)
+		}
+		require.Empty(t, call(r.kafka.CommitOffsets(r.forAlice, req)).ok(t).String())
+		return r.log.With("audit: allowed", "cursor=g")
+	}
+	require.Empty(t, commit(r.join("g").Generation, "m", 2))
+	call(r.kafka.LeaveGroup(r.forAlice, &nodev1.LeaveGroupRequest{Group: []byte("g"), Members: []*nodev1.GroupMemberName{{Id: []byte("m")}}})).ok(t)
+	require.Len(t, commit(0, "", 3), 1)
 }

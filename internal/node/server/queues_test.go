@@ -141,7 +141,8 @@ func TestARefusalNamesTheSettingAndItsLargestUser(t *testing.T) {
 		require.NoError(t, create(r.root, "e"))
 		require.ErrorAs(t, call(0, create(r.root, "f")).refusal(t), &limit)
 		require.Equal(t, "state", limit.Limit)
-		require.Contains(t, limit.Why, kind+`.max allows (5), and principal "alice" has created 4`)
+		require.Contains(t, limit.Why, kind+`.max allows (5), and one principal has created 4`)
+		require.NotContains(t, limit.Why, "alice")
 	}
 	u := r.real.Topics().Usage()
 	require.Equal(t, u.StateBytes, u.MaxStateBytes, "the metrics in bytes show that a quota is full")
