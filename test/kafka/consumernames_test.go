@@ -158,7 +158,6 @@ func TestACursorsStreamThroughAProxyEndsWhenNamesAreEnforced(t *testing.T) {
 	require.ErrorContains(t, err, "add p, proxy1, billing, consume.group")
 }
 
-// Where Jobs refuses it, a redrive appends the dead letters instead. That must not become a way around the queue's name.
 func TestOnlyItsTeamRedrivesAQueue(t *testing.T) {
 	t.Parallel()
 	c, risk := startTeams(t)

@@ -51,7 +51,7 @@ func TestQueueLifecycle(t *testing.T) {
 	q := r.queue()
 	require.Equal(t, []uint64{1, 2, 1, 1}, []uint64{q.FirstOpen, q.Lag, uint64(q.InFlight), q.Dead})
 	require.Equal(t, []string{"c"}, r.all("orders.dead"))
-	require.EqualValues(t, 2, call(r.alice.Receive(r.ctx, mail(1, 0))).ok(t).Deliveries[0].Attempt)
+	require.EqualValues(t, 1, q.Jobs.Delayed, "a retry waits for the default backoff")
 
 	require.Equal(t, codes.FailedPrecondition, status.Code(call(r.root.DeleteTopic(r.ctx, &logv1.DeleteTopicRequest{Topic: "orders.dead"})).err))
 	call(r.alice.DeleteQueue(r.ctx, &logv1.DeleteQueueRequest{Topic: "orders", Queue: "mail"})).ok(t)
