@@ -39,6 +39,7 @@ func TestWhenAClusterCountsAsReplaced(t *testing.T) {
 			for i, node := range strings.Fields(tc.foreign) {
 				k := &link{}
 				k.otherCluster, k.otherName, _ = strings.Cut(node, "/")
+				k.isSuccessor = true
 				members = append(members, &member{link: k})
 				seeds[fmt.Sprint(i)] = &seed{link: k}
 			}
