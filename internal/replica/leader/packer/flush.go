@@ -145,7 +145,7 @@ func (l *leader) outlook(from, to record.Position, backlog int64) (o outlook) {
 		case err != nil || at < t.Floor:
 			o.deleted += weight
 			deletedIndex = b.Index
-		case t.Config.KeepUnfinished && age > l.FlushAge, age > min(limits.Age, doomHorizon)+doomHorizon:
+		case t.KeepsUnfinished() && age > l.FlushAge, age > min(limits.Age, doomHorizon)+doomHorizon:
 			// The record should have gone by now, or is hours old, so do not wait for retention. An unfinished job may
 			// keep it, or retention may have stalled. Or this is a long log from before packs, whose oldest records are
 			// always about to expire, so that packing would never begin.
