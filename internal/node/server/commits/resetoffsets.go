@@ -35,7 +35,8 @@ func (svc *Resets) locate(ctx context.Context, moves []*move, req *logv1.ResetGr
 		case *logv1.ResetGroupRequest_Offset:
 			m.to = min(max(to.Offset, first), m.next)
 		case *logv1.ResetGroupRequest_BeforeEnd:
-			m.to = m.next - min(to.BeforeEnd, m.next-first)
+			t, _ := svc.Catalog.Find(m.row) // the commit refuses a missing partition
+			m.to = max(first, uint64(t.Gaps().Back(record.Offset(m.next), to.BeforeEnd)))
 		default:
 			m.to = first
 		}
