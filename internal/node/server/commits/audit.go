@@ -26,12 +26,20 @@ func (c *groupCall) auditDeletion(rows []string) {
 	}
 }
 
-// auditRewinds writes an audit line for each partition in which a commit moves the group's cursor back. A move ahead is
-// what consumers do all the time, so it gets no line, as for native cursors.
-func (c *groupCall) auditRewinds(offsets []entry.GroupOffset) {
-	for _, o := range offsets {
+// auditMoves writes an audit line for each partition in which a commit moves the group's cursor back, or resets it to a later
+// offset. Consumers move ahead all the time, so only a commit from outside, while the group's members are away, counts as a reset.
+func (c *groupCall) auditMoves(commit *entry.GroupCommit) {
+	isReset := false
+	if commit.Generation < 0 {
+		g, _, _ := c.Catalog.Consumers.Group(c.name) // a node that cannot tell writes no line
+		isReset = g.Version != 0 && len(g.Members) == 0
+	}
+	for _, o := range commit.Offsets {
 		cursor := c.Catalog.Consumers.Cursor(o.Topic, c.name)
-		if cursor != nil && max(o.Offset, 0) < int64(cursor.Next) {
+		if cursor == nil {
+			continue
+		}
+		if to, from := max(o.Offset, 0), int64(cursor.Next); to < from || isReset && to > from {
 			c.by.AuditConsumer(cursor.Consumer, "offset", o.Offset, "from", uint64(cursor.Next))
 		}
 	}

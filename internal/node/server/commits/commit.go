@@ -85,7 +85,7 @@ func (c *groupCall) prepare(req *nodev1.CommitOffsetsRequest) (commit entry.Grou
 		commit.Offsets = append(commit.Offsets, o)
 		indexes = append(indexes, i)
 	}
-	c.auditRewinds(commit.Offsets)
+	c.auditMoves(&commit)
 	return commit, indexes, nil
 }
 
