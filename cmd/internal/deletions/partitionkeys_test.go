@@ -58,7 +58,7 @@ func (w *world) checkWholeKey(first *topic, s *seenTopic) {
 		}
 	}
 	w.checkScannedKey(first, s, holder, latest)
-	exists := latest != nil && latest.isReadable() && !latest.isTombstone
+	exists := latest != nil && latest.isReadable() && !latest.isTombstone && !latest.isErased
 	found := s.whole.found
 	switch {
 	case s.whole.isRefused && mayRefuse:
