@@ -60,9 +60,14 @@ func (m *model) isActive(t *topic, r *item) bool {
 	return r.batch == last.batch || last.appendedAt.Sub(r.appendedAt) < span-time.Hour
 }
 
-// withoutActive takes compaction out of the causes for r, if the record that follows it in its key is in the active segment.
+// withoutActive takes compaction out of the causes for r, if the record that decides about it is in the active segment. That is
+// the next one of its key, or a tombstone itself.
 func (m *model) withoutActive(t *topic, r *item, causes []cause) []cause {
-	if m.isActive(t, cmp.Or(r.replacedBy, r)) {
+	decider := r
+	if !r.isTombstone && r.replacedBy != nil {
+		decider = r.replacedBy
+	}
+	if m.isActive(t, decider) {
 		return filter(causes, func(c cause) bool { return !isCompaction(c) })
 	}
 	return causes
