@@ -135,18 +135,19 @@ func testErasureChangesTheTag(w fixture) {
 
 	bare := strings.Trim(old, `"`) + "-erased"
 	erased := `"` + bare + `"`
-	require.Equal(w, erased, s.get(key, "If-None-Match: "+old).expect(200).etag())
+	s.get(key, "If-None-Match: "+old).expect(410)
 	require.Equal(w, bare, s.get(topic+"/history/ann").header.Get("Logd-Last-Tag"))
-	s.get(key, "If-Match: "+old).expect(412)
-	for _, header := range []string{"If-Match: " + old, `If-Match: "7", W/` + old, "If-Match: 7", "If-None-Match: *", "If-None-Match: " + erased} {
+	s.get(key, "If-Match: "+old).expect(410)
+	s.put(key, "secret 2", "If-Match: *").expect(412)
+	for _, header := range []string{"If-Match: " + old, `If-Match: "7", W/` + old, "If-Match: 7"} {
 		require.Equal(w, erased, s.put(key, "secret 2", header).expect(412, "is erased").etag(), header)
 	}
 	s.do("DELETE", key, "", "If-Match: "+old).expect(412)
 	s.post("/v1/batches", `{"parts":[{"topic":"retagged","key":"ann","if_match":`+old+`,"records":[{"value":"secret 2"}]}]}`).expect(409, bare)
-	require.Empty(w, s.get(key).expect(200).body)
+	s.get(key).expect(410)
 	s.put(key+"e", "changed", "If-Match: "+neighbour).expect(200)
 
-	for _, form := range []string{"If-Match: TAG-erased", `If-Match: W/"TAG-erased-gzip"`, "If-Match: TAG, TAG-erased", "If-None-Match: TAG", "If-Match: OFFSET"} {
+	for _, form := range []string{"If-Match: TAG-erased", `If-Match: W/"TAG-erased-gzip"`, "If-Match: TAG, TAG-erased", "If-None-Match: TAG", "If-None-Match: *", "If-Match: OFFSET"} {
 		written := s.put(key, "secret")
 		s.post(topic+"/erase?offsets="+written.field("offset"), "").expect(200)
 		s.put(key, "new", strings.NewReplacer("TAG", written.field("etag"), "OFFSET", written.field("offset")).Replace(form)).expect(200)

@@ -128,7 +128,7 @@ func testKeyConditions(w fixture) {
 	s.do("PATCH", topic+"?keys=history", "").expect(200)
 	require.Equal(w, tag, s.put(key, "x", "If-Match: "+first).expect(412).etag())
 	s.post(topic+"/erase?offsets=0", "").expect(200)
-	require.Empty(w, s.get(key, "If-None-Match: "+tag).expect(200).body)
+	s.get(key, "If-None-Match: "+tag).expect(410, "KEY_NOT_FOUND", "is erased")
 }
 
 func testAnyBytesAreAKey(w fixture) {
