@@ -203,6 +203,7 @@ func exportTopic(t *nodev1.BackupTopic) export.Topic {
 		DoubtfulBefore: record.Offset(t.GetDoubtfulBefore()),
 		RevivedBefore:  record.Offset(t.GetRevivedBefore()),
 		KafkaSettings:  record.KafkaSettings(t.GetKafkaSettings()),
+		DeletedQueues:  record.QueueNames(t.GetDeletedQueues()),
 		LargestPart:    t.GetLargestPart(),
 
 		EndsWithErasedKey: t.GetEndsWithErasedKey(),

@@ -12,7 +12,7 @@ import (
 )
 
 var (
-	queueTopics   = []Topic{{"a", 9, 9, record.TopicConfig{}, 2, 0, 0, 0, 0, "", 0, 0, 0, false, false, false, nil}, {"a.dead", 1, 1, record.TopicConfig{}, 3, 0, 0, 0, 0, "", 0, 0, 0, false, false, false, nil}}
+	queueTopics   = []Topic{{Name: "a", First: 9, Next: 9, ID: 2}, {Name: "a.dead", First: 1, Next: 1, ID: 3}}
 	someConsumers = []Consumer{
 		{Progress: entry.Progress{Consumer: record.Consumer{Topic: "a", Name: "c"}, Next: 9}},
 		{Progress: entry.Progress{

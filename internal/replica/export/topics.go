@@ -23,6 +23,7 @@ type Topic struct {
 	Clean, Horizon record.Offset
 	AppendOnlyFrom record.Offset // as in machine.Topic
 	KafkaSettings  record.KafkaSettings
+	DeletedQueues  record.QueueNames
 	DoubtfulBefore record.Offset // as in machine.PartitionKeys
 	RevivedBefore  record.Offset // as in machine.PartitionKeys
 	LargestPart    uint32        // no batch of the export is larger; 0: none exceeds 1 MiB
@@ -40,7 +41,7 @@ type Topic struct {
 // neededFormat returns the format that t needs, or 0 if format 3 will do.
 func (t *Topic) neededFormat() int {
 	switch {
-	case t.KeepsNulls, t.Gaps != nil, t.First < t.Floor && !t.Config.KeepUnfinished: // an older import would drop those pinned jobs
+	case t.KeepsNulls, t.Gaps != nil, t.DeletedQueues != "", t.First < t.Floor && !t.Config.KeepUnfinished: // an older import would drop those pinned jobs
 		return entry.Format6
 	case t.HasTransactions, t.EndsWithErasedKey, t.LargestPart != 0:
 		return entry.Format5
@@ -172,6 +173,7 @@ func (t *Topic) fields(c *row.Codec) {
 	c.Bool(15, &t.HasTransactions)
 	c.Bool(16, &t.KeepsNulls)
 	row.List(c, 30, &t.Gaps, entry.MaxGaps, entry.GapFields)
+	c.String(40, (*string)(&t.DeletedQueues))
 }
 
 func appendTopic(b []byte, t Topic, v uint32) []byte {
@@ -205,7 +207,7 @@ func (x *Reader) readTopic() (t Topic, _ error) {
 	if err != nil {
 		return t, err
 	}
-	if err := row.Read(b, &t, (*Topic).fields); err != nil {
+	if err := row.Read(b, &t, (*Topic).fields); err != nil || t.DeletedQueues.Check() != nil {
 		return t, x.errorf("a topic is malformed, or has a property that only a newer logd knows")
 	}
 	return t, nil

@@ -14,7 +14,7 @@ import (
 const someCluster = "00000000-0000-4000-8000-000000000000"
 
 var (
-	someTopics  = []Topic{{"a", 5, 8, record.TopicConfig{RetainAge: time.Hour}, 7, 0, 0, 0, 0, "", 0, 0, 0, false, false, false, nil}, {"b", 3, 3, record.TopicConfig{}, 2, 0, 0, 0, 0, "", 0, 0, 0, false, false, false, nil}, {"default", 0, 1, record.TopicConfig{}, 1, 0, 0, 0, 0, "", 0, 0, 0, false, false, false, nil}}
+	someTopics  = []Topic{{Name: "a", First: 5, Next: 8, Config: record.TopicConfig{RetainAge: time.Hour}, ID: 7}, {Name: "b", First: 3, Next: 3, ID: 2}, {Name: "default", Next: 1, ID: 1}}
 	someBatches = []Batch{{"a", 5, 2, 10, []byte{1, 'x', 0}}, {"default", 0, 1, 11, []byte{0}}, {"a", 7, 1, 12, []byte{0}}}
 )
 

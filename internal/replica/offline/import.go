@@ -186,7 +186,7 @@ func (i *importer) run(id string) error {
 			return err
 		}
 	}
-	for _, step := range []func() error{i.skipToEnds, i.finishEntry, i.restoreHorizons, i.createConsumers, i.endFills, i.upgrade, i.restoreDoubts, i.jump, i.flush, i.checkpoint} {
+	for _, step := range []func() error{i.skipToEnds, i.finishEntry, i.restoreHorizons, i.createConsumers, i.endFills, i.upgrade, i.restoreDeletedQueues, i.restoreDoubts, i.jump, i.flush, i.checkpoint} {
 		if err := step(); err != nil {
 			return err
 		}
@@ -383,8 +383,20 @@ func (i *importer) endFills() (err error) {
 	return err
 }
 
-// upgrade switches to the newest format. It follows the queues, since the switch settles the letters of their cancelled and
-// redriven jobs (Q6). A queue from before format 3 tracks none of its letters, so none of them is settled.
+// restoreDeletedQueues needs format 6.
+func (i *importer) restoreDeletedQueues() error {
+	for _, t := range i.x.Header.Topics {
+		for _, name := range t.DeletedQueues.All() {
+			queue := entry.Progress{Consumer: record.Consumer{Topic: t.Name, Name: name, Queue: true}, QueueConfig: record.DefaultQueueConfig()}
+			if err := i.append(entry.ChangeConsumer(entry.ConsumerChange{Op: entry.NoteDeleted, Progress: queue})); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// upgrade switches to the newest format.
 //
 // It goes by way of format 5. A switch straight past it would make every topic with the newest records keep its null values, so
 // that even one without any would need format 6 in its backups and copies.

@@ -125,6 +125,7 @@ type Binding struct {
 
 	AppendOnlyFrom record.Offset        // in the source, if Config is append-only
 	KafkaSettings  record.KafkaSettings // in the source
+	DeletedQueues  record.QueueNames    // the copy adds them to its own; from format 6 on
 
 	Tombstones SourceTombstones // from format 5 on
 	Gaps       record.Gaps      // in the source; from format 6 on
@@ -181,6 +182,7 @@ func (c *MirrorChange) Check() error {
 	errs := []error{identity.CheckCluster(c.Peer), c.Patterns.Check(), c.checkRestore()}
 	for _, b := range c.Bindings {
 		errs = append(errs, (&TopicChange{Op: Start, Name: b.Name, Config: b.Config, KafkaSettings: b.KafkaSettings, First: max(b.First, b.Lowest)}).Check())
+		errs = append(errs, b.DeletedQueues.Check())
 		if b.SourceID == 0 || len(b.Gaps) > MaxGaps || b.Gaps.Check(record.MaxGapEnd) != nil {
 			return ErrMalformed
 		}

@@ -85,7 +85,8 @@ func (k *CopiedConsumer) check() error {
 func (c *MirrorChange) NeedsTables() bool {
 	return c.Op >= Sync || c.Restore.IsSet || c.gapFormat() != 0 || slices.ContainsFunc(c.Bindings, func(b Binding) bool {
 		hasKeys := b.Keys != SourceKeys{} || b.Tombstones != SourceTombstones{}
-		return b.Lowest != 0 || b.AwaitsQueues || b.KafkaSettings != "" || hasKeys || b.Config != LegacyTopicConfig(b.Config)
+		hasQueues := b.AwaitsQueues || b.DeletedQueues != ""
+		return b.Lowest != 0 || hasQueues || b.KafkaSettings != "" || hasKeys || b.Config != LegacyTopicConfig(b.Config)
 	})
 }
 
@@ -109,6 +110,7 @@ func (b *Binding) fields(c *row.Codec) {
 	row.Int(c, 17, &b.Tombstones.MinHorizon)
 	row.Int(c, 18, &b.Tombstones.ErasedEnd)
 	row.Int(c, 19, &b.Keys.RevivedBefore)
+	c.String(40, (*string)(&b.DeletedQueues))
 	row.Int(c, 20, &b.Tombstones.KeptNullsEnd)
 	c.Bool(30, &b.AwaitsQueues)
 	row.List(c, 40, &b.Gaps, MaxGaps, GapFields)

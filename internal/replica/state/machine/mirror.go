@@ -352,6 +352,7 @@ func (m *Machine) inheritConfig(t *Topic, b *entry.Binding) {
 		t.KafkaSettings = settings
 		m.topics.Changes++
 	}
+	m.topics.noteDeletedQueues(t.Name, b.DeletedQueues.All()...)
 	if t.Config.AppendOnly && t.AppendOnlyFrom != from {
 		t.AppendOnlyFrom = from
 		m.topics.Changes++
