@@ -341,8 +341,8 @@ func (i *importer) add(b *export.Batch) error {
 		part.Conditional = true
 		part.Expected = b.FirstOffset
 		b.Timestamp = cmp.Or(b.Timestamp, i.x.Header.MadeAt)
-	} else if age := i.ages[b.Topic]; age > 0 && i.im.Now.Sub(time.Unix(0, b.Timestamp)) > age {
-		i.expired[b.Topic] += uint64(b.Count)
+	} else if age := i.ages[b.Topic]; age > 0 && i.im.Now.Sub(time.Unix(0, b.Timestamp)) > age && b.FirstOffset >= t.Floor {
+		i.expired[b.Topic] += uint64(b.Count) // the records below the floor are pinned, and stay
 	}
 	i.newest = b.Timestamp
 	if _, maySkip := i.filled[b.Topic]; maySkip {
