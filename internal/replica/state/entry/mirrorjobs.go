@@ -113,7 +113,7 @@ func (b *Binding) fields(c *row.Codec) {
 	c.String(40, (*string)(&b.DeletedQueues))
 	row.Int(c, 20, &b.Tombstones.KeptNullsEnd)
 	c.Bool(30, &b.AwaitsQueues)
-	row.List(c, 40, &b.Gaps, MaxGaps, GapFields)
+	row.List(c, 50, &b.Gaps, MaxGaps, GapFields)
 }
 
 func (c *MirrorChange) fields(codec *row.Codec) {
