@@ -3,15 +3,18 @@ package main
 import (
 	"bytes"
 	"compress/gzip"
+	"errors"
 	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/replica/export"
 )
 
 func TestAnIncompleteResultIsAFailure(t *testing.T) {
@@ -88,4 +91,27 @@ func TestCommandsReadAGzippedBackup(t *testing.T) {
 	admin.ok("inspect import -name node1 -i", file, t.TempDir())
 	admin.ok("topic restore -no-erasures -as copy -yes orders -work-dir", filepath.Join(t.TempDir(), "work"), "-i", file)
 	require.Equal(t, "tea\n", user.ok("consume -topic copy"))
+}
+
+func TestARestoreRefusesRecordsPastTheirAge(t *testing.T) {
+	_, user, admin := oneNode(t)
+	user.ok("topic create -retain-age 1h orders")
+	user.ok("produce -topic orders tea")
+	// The same backup, as if its record had been appended two hours ago.
+	from, err := export.NewReader(strings.NewReader(admin.ok("backup -topic orders")))
+	require.NoError(t, err)
+	var old bytes.Buffer
+	to, err := export.NewWriter(&old, from.Header)
+	require.NoError(t, err)
+	b, err := from.Next()
+	require.NoError(t, err)
+	b.Timestamp -= int64(2 * time.Hour)
+	require.NoError(t, errors.Join(to.Batch(b), to.End()))
+
+	restore := "topic restore -i - -no-erasures -yes orders -work-dir " + t.TempDir()
+	require.Contains(t, admin.pipe(1, old.String(), restore+"/a -as refused").stderr, "would at once delete up to 1 records")
+	user.exitsWith(1, "topic describe refused")
+	admin.pipe(0, old.String(), restore+"/a -as refused -accept-expired")
+	admin.pipe(0, old.String(), restore+"/b -as kept -retain-age 1d")
+	require.Equal(t, "tea\n", user.ok("consume -topic kept"))
 }
