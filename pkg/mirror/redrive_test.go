@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
+	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"
 )
 
@@ -31,4 +32,16 @@ func TestARedriveAfterAPromotionRepeatsNoJob(t *testing.T) {
 	require.Empty(t, mayRepeat(a, b))
 	require.EqualValues(t, 1, must(b.queue().Redrive(ctx, 0)))
 	require.Equal(t, sample(2).GetValue(), b.receive(1)[0].GetRecord().GetValue())
+}
+
+func TestNoWorkerCreatesADeletedQueueAfterAPromotion(t *testing.T) {
+	ctx, a, b := twoSites(t)
+	a.produce("in", 1)
+	a.receive(1)
+	require.Empty(t, mirrorOnce(a, b).Problems)
+	require.NoError(t, a.queue().Delete(ctx))
+	require.Empty(t, mirrorOnce(a, b).Problems)
+	forcePromote(a, b)
+	_, err := b.queue().Receive(ctx, client.ReceiveOptions{})
+	require.Equal(t, apierr.ReasonQueueNotFound, apierr.ReasonOf(err), "%v", err)
 }

@@ -62,3 +62,14 @@ func TestAnImportKeepsRateCronAndTicks(t *testing.T) {
 		require.Contains(t, ticks[0], string(record.AppendHeader(nil, record.HeaderWriter, "")), "a tick has an empty writer")
 	})
 }
+
+func TestAnImportKeepsDeletedQueuesDeleted(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		s := start(t, memfs.New(), inFormat(entry.NewestFormat))
+		s.create("mail", record.TopicConfig{})
+		s.changeQueue(dispatch.Change{Op: entry.Ensure})
+		s.changeQueue(dispatch.Change{Op: entry.Remove})
+		_, _, err := s.reimport().Consumers().Receive(t.Context(), dispatch.Caller{}, importedQueue, dispatch.ReceiveRequest{})
+		require.Equal(t, &dispatch.RefusedError{Consumer: importedQueue, Verdict: machine.NoConsumer}, err)
+	})
+}
