@@ -106,7 +106,7 @@ func (c *MirrorChange) NeededFormat() (format int) {
 
 func (b *Binding) neededFormat() int {
 	return max(
-		needIf(Format6, b.AwaitsQueues || b.Tombstones.KeptNullsEnd != 0),
+		needIf(Format6, b.AwaitsQueues || b.DeletedQueues != "" || b.Tombstones.KeptNullsEnd != 0),
 		needIf(Format5, b.Tombstones != SourceTombstones{}),
 		needIf(FormatExtended, b.AppendOnlyFrom != 0 || b.Keys.DoubtfulBefore != 0),
 		DoubtsFormat(b.Config, b.Keys.DoubtfulBefore, b.Keys.RevivedBefore),
