@@ -197,7 +197,7 @@ func TestPinnedJobsAndFloorsAmongHoles(t *testing.T) {
 		s.ack(dispatch.Done, s.receive(1, 5)...)
 		q, lag := s.stateOf(s.queue)
 		require.Zero(t, lag)
-		require.EqualValues(t, 3, q.Skipped, "the key a had a retry and two fresh jobs")
+		require.EqualValues(t, 1, q.Skipped, "the retry counts, but no hole behind an expired tombstone")
 	})
 }
 
