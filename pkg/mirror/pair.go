@@ -42,6 +42,8 @@ type pair struct {
 	wasNew         bool   // its state was New before the survey has bound it
 	isLost         bool   // the source has lost the topic, or records that the copy got from it
 	matchedStop    uint64 // offset of an overtaken stopCursor if both clusters have the same record before it; else 0
+
+	deletedQueues record.QueueNames // those that the next binding must bring
 }
 
 // comparison describes both clusters at about one moment. The target is described first, so that the
@@ -104,6 +106,7 @@ func compare(source, target *nodev1.Description, link *nodev1.MirrorLink, matche
 		p.wasNew = p.state == New
 		c.stopForErasures(p)
 		c.stopForNulls(p)
+		p.deletedQueues = c.newDeletedQueues(p)
 		c.stopWithFirstPartition(p)
 		if p.state != "" {
 			c.pairs = append(c.pairs, p)
@@ -349,7 +352,17 @@ func (c *comparison) isBindingNeeded(p *pair) bool {
 	o := p.target.GetOrigin()
 	hasOutdatedSettings := configOf(p.source) != apiconf.FromNode(o) || p.hasOutdatedAppendOnlyFrom() || c.hasOutdatedKafkaSettings(p)
 	hasOutdatedKeys := p.hasOutdatedKeys() || p.hasOutdatedTombstones()
-	return p.source.GetNext() > o.GetSeen() || hasOutdatedKeys || hasOutdatedSettings || p.awaitsGrowth()
+	return p.source.GetNext() > o.GetSeen() || hasOutdatedKeys || hasOutdatedSettings || p.awaitsGrowth() || p.deletedQueues != ""
+}
+
+// newDeletedQueues returns the source's deleted queues if the target lacks one, and can store them.
+func (c *comparison) newDeletedQueues(p *pair) record.QueueNames {
+	names := record.QueueNames(p.source.GetDeletedQueues())
+	lacks := func(name string) bool { return !record.QueueNames(p.target.GetDeletedQueues()).Has(name) }
+	if c.target.GetFormat() < entry.Format6 || !slices.ContainsFunc(names.All(), lacks) {
+		return ""
+	}
+	return names
 }
 
 func (p *pair) binding() entry.Binding {
@@ -359,6 +372,6 @@ func (p *pair) binding() entry.Binding {
 		Name: p.name, SourceID: p.source.GetId(), TargetID: p.target.GetId(),
 		First: record.Offset(p.next), Seen: record.Offset(p.source.GetNext()), Config: configOf(p.source), Keys: keys,
 		AppendOnlyFrom: record.Offset(p.source.GetAppendOnlyFrom()), KafkaSettings: kafkaSettingsOf(p.source),
-		Tombstones: tombstonesOf(p.source),
+		Tombstones: tombstonesOf(p.source), DeletedQueues: p.deletedQueues,
 	}
 }
