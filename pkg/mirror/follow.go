@@ -212,7 +212,7 @@ func (s *session) write(ctx context.Context, resp *nodev1.ReadResponse, more inb
 	var bindings, late []entry.Binding
 	var size, bytes int
 	for {
-		if !s.current.agreesOnAppendOnly(resp) {
+		if !s.current.agreesOnAppendOnly(resp) || !s.current.knowsGaps(resp) {
 			return errReplan // the next survey binds the change
 		}
 		for _, t := range resp.GetTopics() {

@@ -106,6 +106,7 @@ func compare(source, target *nodev1.Description, link *nodev1.MirrorLink, matche
 		p.wasNew = p.state == New
 		c.stopForErasures(p)
 		c.stopForNulls(p)
+		c.stopForGaps(p)
 		p.deletedQueues = c.newDeletedQueues(p)
 		c.stopWithFirstPartition(p)
 		if p.state != "" {
@@ -318,7 +319,7 @@ func (p *pair) stopLost(offset uint64) {
 
 func (p *pair) checkGap() {
 	switch lowest := p.source.GetLowest(); {
-	case p.next >= lowest, p.target.GetFilling():
+	case p.passGap(p.next) >= lowest, p.target.GetFilling():
 		p.checkHorizon()
 	case p.isFirstCopy():
 		p.mustSkip = true
@@ -338,7 +339,7 @@ func (p *pair) dropped() uint64 {
 		return 0
 	}
 	end := min(p.target.GetLowest(), p.next)
-	return end - min(end, p.source.GetLowest())
+	return record.GapsOf(p.source.GetGaps()).Count(record.Offset(p.source.GetLowest()), record.Offset(end))
 }
 
 // isBindingNeeded reports whether the target lacks the copy, or has outdated facts about its origin.
@@ -372,6 +373,6 @@ func (p *pair) binding() entry.Binding {
 		Name: p.name, SourceID: p.source.GetId(), TargetID: p.target.GetId(),
 		First: record.Offset(p.next), Seen: record.Offset(p.source.GetNext()), Config: configOf(p.source), Keys: keys,
 		AppendOnlyFrom: record.Offset(p.source.GetAppendOnlyFrom()), KafkaSettings: kafkaSettingsOf(p.source),
-		Tombstones: tombstonesOf(p.source), DeletedQueues: p.deletedQueues,
+		Tombstones: tombstonesOf(p.source), Gaps: record.GapsOf(p.source.GetGaps()), DeletedQueues: p.deletedQueues,
 	}
 }

@@ -16,20 +16,22 @@ const maxProblems = 20
 
 // Status is how far the target is behind the source.
 type Status struct {
-	State         string        `json:"state"` // "starting", "following" or "promoted"
-	Source        string        `json:"source"`
-	Target        string        `json:"target"`
-	Patterns      []string      `json:"patterns"`
-	SourceAnswers bool          `json:"source_answers"`
-	SourceSealed  bool          `json:"source_sealed"`
-	LagRecords    uint64        `json:"lag_records"`
-	LagSeconds    float64       `json:"lag_seconds"`
-	Dropped       uint64        `json:"dropped_records"` // old records that only the source still has
-	Stopped       int           `json:"stopped_topics"`
-	Unchecked     []string      `json:"unchecked_topics"` // the names of the copies that the mirror cannot compare
-	Problems      []string      `json:"problems"`
-	Topics        []TopicStatus `json:"topics"`
-	At            time.Time     `json:"at"` // the time of the comparison
+	State         string   `json:"state"` // "starting", "following" or "promoted"
+	Source        string   `json:"source"`
+	Target        string   `json:"target"`
+	Patterns      []string `json:"patterns"`
+	SourceAnswers bool     `json:"source_answers"`
+	SourceSealed  bool     `json:"source_sealed"`
+	LagRecords    uint64   `json:"lag_records"`
+	// NextOffsetsFrom is set by a forced promotion: each partition continues at this offset, or a higher one.
+	NextOffsetsFrom uint64        `json:"next_offsets_from,omitempty"`
+	LagSeconds      float64       `json:"lag_seconds"`
+	Dropped         uint64        `json:"dropped_records"` // old records that only the source still has
+	Stopped         int           `json:"stopped_topics"`
+	Unchecked       []string      `json:"unchecked_topics"` // the names of the copies that the mirror cannot compare
+	Problems        []string      `json:"problems"`
+	Topics          []TopicStatus `json:"topics"`
+	At              time.Time     `json:"at"` // the time of the comparison
 	// MayRepeat lists the consumers that, after a promotion, may get an input again whose output the target has.
 	MayRepeat []Consumer `json:"may_repeat"`
 	// Incomplete names the copies that have yet to pass the source's compaction. Their keys may be missing, or of different ages.
@@ -125,7 +127,7 @@ func (c *comparison) status() Status {
 			seen = p.target.GetOrigin().GetSeen()
 		}
 		seen = max(seen, p.next)
-		t := TopicStatus{Name: p.name, State: p.state, LastCopied: lastOffset(p.next), LastSeen: lastOffset(seen), LagRecords: seen - p.next, Problem: p.problem}
+		t := TopicStatus{Name: p.name, State: p.state, LastCopied: lastOffset(p.next), LastSeen: lastOffset(seen), LagRecords: p.lagTo(seen), Problem: p.problem}
 		if p.state == Deleted { // no lag, since these records will never come
 			t.LastSeen = lastOffset(max(p.target.GetOrigin().GetSeen(), p.next))
 		}
