@@ -15,6 +15,7 @@ import (
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/clients/cli"
 	"github.com/logd-io/logd/internal/process/telemetry"
+	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/pkg/mirror"
 )
 
@@ -194,6 +195,9 @@ mirror promote -to b1:8400 -force`,
 					return err
 				}
 				err = errors.Join(writeMirror(env.Stdout, *format, &s), err)
+				if s.NextOffsetsFrom != 0 && *format == cli.Table {
+					fmt.Fprintf(env.Stdout, "Next offsets: %s.\n", nextOffsetFact(record.Offset(s.NextOffsetsFrom)).Value)
+				}
 				return err
 			})
 		},

@@ -135,6 +135,7 @@ func (m *Mirror) Promote(ctx context.Context, peer string, force bool) (Status, 
 		s.Problems = append(s.Problems, "the promotion was forced: "+drainErr.Error())
 	}
 	s.Problems = append(s.Problems, obstacles...)
+	s.NextOffsetsFrom = uint64(promotion.JumpTo)
 	if err := m.createDeadLetterTopics(ctx, c); err != nil {
 		return s, fmt.Errorf("the target is promoted, but the command did not finish, so retry it: %w", err)
 	}

@@ -159,7 +159,7 @@ func newMirror(from, to *site, patterns ...string) *Mirror {
 	m, err := Open(c, hclog.New(&hclog.LoggerOptions{Output: from.t.Output()}))
 	require.NoError(from.t, err)
 	m.period = 30 * time.Millisecond
-	m.LeaveNoGap() // the harder case for a failback, since both clusters then use the same offsets
+	m.LeaveNoGap()                                 // the harder case for a failback, since both clusters then use the same offsets
 	m.source.pageBytes, m.target.pageBytes = 1, 64 // so that small states take many pages
 	from.t.Cleanup(m.Close)
 	return m
