@@ -28,6 +28,9 @@ func changingPolicy(w *world, t *topic, detour func() bool) {
 	w.alterConfigs(t, pairs{cleanupPolicy: "compact", retentionMs: "9001", tombstoneMs: "5000", segmentMs: "1000"}, false)
 	produce(keys[2])
 	w.deleteRecords(t, -1)
+	w.sleep(time.Second)
+	w.produceKafka(t, withValue(keys[0]), withValue(keys[0])) // both stay, in the active segment
+	w.pack(nil)
 	w.alterConfigs(t, pairs{cleanupPolicy: "delete", segmentMs: invalid}, false)
 	w.sleep(14 * time.Second)
 	if detour() {
