@@ -63,19 +63,24 @@ func (m *Machine) succeed(t *Topic, c *entry.MirrorChange, result *Result) {
 	if c.Restore.IsSet {
 		former = s.formerEnds.Get(t.Name)
 	}
+	isKnown := former != nil
 	if c.Restore.IsOwn {
+		// A topic that was created since may have had the name. The original's end may then be forgotten, or from before format 6.
+		isKnown = isKnown && slices.Contains(former.ids, t.Origin.ID)
 		ids := []uint64{t.Origin.ID}
-		if former != nil && slices.Contains(former.ids, t.Origin.ID) { // otherwise a topic that was created since had the name
+		if isKnown {
 			ids = former.ids
 		}
 		t.editPast().FormerIDs = ids
 	}
-	switch {
-	case former != nil:
-		m.skipTo(t, former.after(t), result)
-	case c.JumpTo != 0:
-		m.skipTo(t, record.AfterJump(t.Next, c.JumpTo), result)
+	next := t.Next
+	if former != nil {
+		next = former.after(t)
 	}
+	if !isKnown && c.JumpTo != 0 {
+		next = max(next, record.AfterJump(t.Next, c.JumpTo))
+	}
+	m.skipTo(t, next, result)
 }
 
 // after returns where t continues. A gap ends one past the former end, so that a reader at that end stands inside it, and differs
@@ -122,7 +127,7 @@ func (s *topics) hasRestored(t *Topic, p *record.Part, o PartOutcome) bool {
 		}
 	}
 	end := o.Offset + record.Offset(p.Count)
-	return t != nil && end <= t.Next && t.Gaps().Within(o.Offset, end) == nil
+	return t != nil && end <= t.Origin.Until && t.Gaps().Within(o.Offset, end) == nil
 }
 
 // renewRestoredGroups follows the promotion of a restore. The returning offsets of a group would otherwise expire by the time
