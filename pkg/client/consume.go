@@ -92,14 +92,6 @@ func (r *reading) deliver(ctx context.Context, res *logv1.ConsumeResponse, fn fu
 	return nil
 }
 
-// offsetAfter returns where a cursor continues after res, or 0 if that is neither a record nor a hole.
-func offsetAfter(res *logv1.ConsumeResponse) uint64 {
-	if res.GetRecord() == nil {
-		return res.GetHoleEnd()
-	}
-	return res.GetRecord().GetOffset() + 1
-}
-
 // contextStatus returns the error of a call whose context has ended, or nil. A stream would first return the records that have arrived.
 func contextStatus(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {

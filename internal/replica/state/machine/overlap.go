@@ -196,8 +196,6 @@ type Overlap struct {
 	End record.Position
 	// DoubtEnd is the position below which another partition's floor may have deleted a newer record of a key, without a check.
 	DoubtEnd record.Position
-	// LossEnd is DoubtEnd with the checked cuts too. Their checks say nothing about a record that is itself below its floor.
-	LossEnd record.Position
 	// EchoEnd is the position after the newest echo.
 	EchoEnd record.Position
 }
@@ -205,17 +203,15 @@ type Overlap struct {
 // OverlapOf takes all partitions of a topic.
 func OverlapOf(partitions iter.Seq[*Topic]) (o Overlap) {
 	var all strayEnds
-	var cutEnd, checkedEnd record.Position
+	var cutEnd record.Position
 	for t := range partitions {
 		for i, end := range t.strays() {
 			all[i] = max(all[i], end)
 		}
 		cutEnd = max(cutEnd, t.Keys.Partition.cutEnd)
-		checkedEnd = max(checkedEnd, t.Keys.Partition.checkedEnd)
 		o.EchoEnd = max(o.EchoEnd, t.Keys.Partition.echoEnd)
 	}
 	o.End = slices.Min(all[:])
 	o.DoubtEnd = min(o.End, cutEnd)
-	o.LossEnd = min(o.End, max(cutEnd, checkedEnd))
 	return o
 }
