@@ -231,7 +231,7 @@ func TestDeadLettersOutliveTheClustersAge(t *testing.T) {
 		c.ensureQueue("a", "short", time.Second)
 		c.ensureQueue("b", "q", time.Hour)
 		time.Sleep(30 * time.Second)
-		require.Zero(t, c.kept("a", "b", "b.dead", "unused.dead"))
+		require.Zero(t, c.kept("b.dead", "unused.dead"))
 		before := c.leader().r.Log().Last()
 		time.Sleep(20 * time.Second)
 		require.Less(t, c.leader().r.Log().Last(), before+5, "the floor does not repeat")

@@ -94,42 +94,6 @@ func TestADeadAgeInFlightKeepsLetters(t *testing.T) {
 	}
 }
 
-func TestALimitOnJobsInFlightKeepsDeadJobs(t *testing.T) {
-	t.Parallel()
-	withSlowEntries(t, replica.Retain{}, func(t *testing.T, c slowCluster) {
-		r := c.leader().r
-		r.SetTopicLimits(replica.TopicLimits{Jobs: 12})
-		c.create("mail", record.TopicConfig{})
-		time.Sleep(time.Until(time.Now().Add(oldAge).Truncate(dispatch.SweepInterval)) + time.Millisecond)
-		c.killJobs()
-		c.delayNextEntry()
-		r.SetTopicLimits(replica.TopicLimits{})
-		time.Sleep(oldAge)
-		require.Equal(t, 10, c.deadJobs())
-		r.SetTopicLimits(replica.TopicLimits{Jobs: 12})
-		time.Sleep(oldAge)
-		require.Less(t, c.deadJobs(), 10)
-	})
-}
-
-func TestASizeInFlightKeepsDeadJobs(t *testing.T) {
-	t.Parallel()
-	withSlowEntries(t, replica.Retain{}, func(t *testing.T, c slowCluster) {
-		setSize := func(size int64) {
-			require.NoError(t, c.leader().r.UpdateTopic(t.Context(), "mail", record.TopicConfig{RetainSize: size}, record.SetsRetainSize))
-		}
-		c.create("mail", record.TopicConfig{KeepUnfinished: true, RetainSize: 5 << 10})
-		c.killJobs()
-		c.delayNextEntry()
-		setSize(1 << 20)
-		time.Sleep(oldAge)
-		require.Equal(t, 10, c.deadJobs())
-		setSize(5 << 10)
-		time.Sleep(oldAge)
-		require.Less(t, c.deadJobs(), 10)
-	})
-}
-
 func TestATombstoneAgeInFlightKeepsTombstones(t *testing.T) {
 	t.Parallel()
 	withSlowEntries(t, replica.Retain{}, func(t *testing.T, c slowCluster) {

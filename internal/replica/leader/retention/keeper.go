@@ -148,8 +148,11 @@ func (k *keeper) nextCheck(limits Limits, now clock.Time) (at time.Time, isNeede
 		return time.Time{}, true
 	case k.checked.limits != limits: // no entry announces the end of a doubt, or the voters' agreement
 		return time.Time{}, true
-	case limits.Age == 0, !k.hasExpirable:
+	case limits.Age == 0:
 		return time.Time{}, false
+	case !k.hasExpirable: // one more check, when all its jobs are past their age
+		overdueAt := time.Unix(0, k.topic.LastWrite).Add(limits.Age + keepStep(limits.Age))
+		return overdueAt, k.topic.HasRecords() && overdueAt.After(now.Now)
 	case k.expiresAt.After(now.Now):
 		return k.expiresAt, true
 	}
