@@ -100,10 +100,11 @@ func (c *groupCall) permit(row string, action authz.Action) error {
 	return denial
 }
 
-// permitTopic is permit with a native error. A group may have the name of the cursor that redrives a queue's dead letters.
-// That cursor belongs to the queue, so the permission on the group is not enough to change it.
+// permitTopic is permit with a native error. The permission on the group is not enough in two cases. A manager gets it for a
+// group that others claim, but may change only the cursors of its own topics. And the cursor that redrives a queue's dead letters
+// belongs to the queue, even if a group has its name.
 func (c *groupCall) permitTopic(topic string, action authz.Action) (err error) {
-	if cursor := (record.Consumer{Topic: topic, Name: c.name}); cursor.IsRedrive() && action != authz.Read {
+	if cursor := (record.Consumer{Topic: topic, Name: c.name}); action == authz.ManageConsumers || cursor.IsRedrive() && action != authz.Read {
 		_, err = c.by.PermitConsumer(cursor, action)
 	} else {
 		_, err = c.by.Permit(topic, action)
