@@ -147,6 +147,19 @@ func (p *policy) touchesClaim(g Grant) bool {
 	return p.isClaimed(g.name, g.topic) || isDead && p.isClaimed(g.name, source)
 }
 
+// overridesClaims returns whether a manager of the topic rewinds, sets, purges or deletes a consumer. It could delete the whole
+// topic anyway. Its reads and commits stay refused, since they would move another team's cursor by accident.
+func (v *version) overridesClaims(g Grant) bool {
+	deletesOffsets := g.method == "/node.v1.Kafka/DeleteOffsets" || g.method == "/node.v1.Kafka/DeleteGroups"
+	if !deletesOffsets && !slices.Equal(rules[g.method].actions, managesConsumers) {
+		return false
+	}
+	if g.needs == setOf(Group) { // the handler asks again for each of the group's cursors
+		return v.canAny(g.caller, anyTopic, manages)
+	}
+	return v.canAny(g.caller, g.topic, manages)
+}
+
 // areClaimsDue returns whether claims refuse calls. Until then, the rules that those calls lack are reported.
 func (a *Authorizer) areClaimsDue() bool { return a.claimsDue == nil || a.claimsDue() }
 

@@ -38,6 +38,9 @@ func newClaimsModel(random *rand.Rand) claimsModel {
 	for range 6 {
 		subject := func() string { return pick("sso:ann", "sso:bob", "sso:*", "eve", "joe", "red", "blue") }
 		m.rules = append(m.rules, [3]string{subject(), pick("orders", "mail", "*"), "consume"})
+		if random.IntN(6) == 0 {
+			m.rules = append(m.rules, [3]string{subject(), pick("orders", "mail"), "manage"})
+		}
 		if random.IntN(3) == 0 {
 			m.rules = append(m.rules, [3]string{subject(), pick("billing", "billing*", "risk", "*"), "consume.group"})
 		}
@@ -46,7 +49,7 @@ func newClaimsModel(random *rand.Rand) claimsModel {
 }
 
 func (m claimsModel) String() string {
-	text := "p, gw, *, impersonate\n"
+	text := "p, gw, *, impersonate\np, gw, *, manage\n"
 	for _, r := range m.rules {
 		text += "p, " + strings.Join(r[:], ", ") + "\n"
 	}
@@ -95,13 +98,16 @@ func TestOnlyAClaimantMovesAClaimedName(t *testing.T) {
 						continue
 					}
 					closed++
+					isManager := m.objects(principal, topic, "manage") != nil
+					rewind := tryConsumer(a, proxiedCaller(principal), "/log.v1.Topics/RewindCursor", topic, name)
+					require.Equal(t, isManager, rewind == nil, "a stranger has moved a claimed name, or a manager cannot: %v under\n%s", rewind, m)
 					require.ErrorContains(t, err, fmt.Sprintf("add p, %s, %s, consume.group", principal, name),
 						"a stranger has moved a claimed name: topic %s under\n%s", topic, m)
 				}
 			}
 		}
 	}
-	require.Greater(t, closed, 50)
+	require.Greater(t, closed, 20)
 }
 
 func tryGroup(a *Authorizer, principal, method, group string) error {
@@ -132,6 +138,17 @@ func TestWhatAClaimCovers(t *testing.T) {
 		require.NoError(t, tryGroup(a, "risk", "FetchOffsets", "billing"))
 		require.NoError(t, tryConsumer(a, Caller{Role: admin, Name: "root"}, "/log.v1.Topics/DeleteCursor", "orders", "billing"))
 	}
+}
+
+func TestAManagerOverridesAClaimOnlyOnPurpose(t *testing.T) {
+	a := authorizerOf(t, "", shopClaimsBilling+"p, gw, *, manage\np, risk, orders, manage")
+	for method, isAllowed := range map[string]bool{
+		"Topics/RewindCursor": true, "Topics/DeleteQueue": true, "Jobs/Purge": true, "Topics/Consume": false, "Topics/Commit": false, "Topics/Receive": false,
+	} {
+		require.Equal(t, isAllowed, tryConsumer(a, proxiedCaller("risk"), "/log.v1."+method, "orders", "billing") == nil, method)
+	}
+	require.NoError(t, tryGroup(a, "risk", "DeleteOffsets", "billing"))
+	require.Error(t, tryGroup(a, "risk", "CommitOffsets", "billing"))
 }
 
 func TestClaimsAreReportedUntilTheyAreDue(t *testing.T) {

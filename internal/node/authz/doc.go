@@ -6,8 +6,8 @@
 //   - A method that is not listed is refused to every caller. So a method that is added to a .proto stays closed until its rule is written.
 //   - A policy cannot grant an action that the role excludes.
 //   - One version of the policy makes a decision, never a mixture of two.
-//   - Only a principal with a rule for the name, or an administrator, changes a cursor, a queue or a group whose name is
-//     claimed. Under NamesEnforce, every name needs such a rule.
+//   - Only a principal with a rule for the name, or an administrator or manager of the topic, changes a cursor, a
+//     queue or a group whose name is claimed. Under NamesEnforce, every name needs such a rule.
 //
 // The server asks once per call and per topic that it names, and again for each open stream after the policy has
 // changed. This package reads neither certificates nor requests, and writes no audit log.

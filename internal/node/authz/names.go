@@ -91,7 +91,7 @@ func (a *Authorizer) judgeName(v *version, g Grant) nameVerdict {
 	if v.names == NamesEnforce {
 		return nameRefused
 	}
-	isClaimed := v.policy.touchesClaim(g)
+	isClaimed := v.policy.touchesClaim(g) && !v.overridesClaims(g)
 	switch {
 	case isClaimed && a.areClaimsDue():
 		return nameRefused

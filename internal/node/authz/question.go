@@ -36,7 +36,7 @@ var sampleMethods = map[Action]string{
 	Produce: "/log.v1.Topics/Produce", Transaction: "/log.v1.Transactions/Abort",
 	Consume: "/log.v1.Topics/Consume", Read: "/log.v1.Topics/Consume", Commit: "/log.v1.Topics/Commit",
 	Receive: "/log.v1.Topics/Receive", Ack: "/log.v1.Topics/Ack", ManageConsumers: "/log.v1.Topics/DeleteQueue",
-	Group: "/log.v1.Groups/Reset",
+	Group: "/log.v1.Topics/Commit",
 	Admin: "/log.v1.Topics/DeleteTopic", Manage: "/log.v1.Topics/DeleteTopic", Join: "/node.v1.Node/Join",
 }
 

@@ -86,3 +86,17 @@ func TestAResetToALaterOffsetIsAudited(t *testing.T) {
 	call(r.kafka.LeaveGroup(r.forAlice, &nodev1.LeaveGroupRequest{Group: []byte("g"), Members: []*nodev1.GroupMemberName{{Id: []byte("m")}}})).ok(t)
 	require.Len(t, commit(0, "", 3), 1)
 }
+
+func TestAManagerDeletesAClaimedGroupsOffsetsOnlyInItsOwnTopics(t *testing.T) {
+	r := startNames(t)
+	r.fill("orders", "a")
+	r.commit("billing")
+	request := &nodev1.DeleteOffsetsRequest{Group: []byte("billing"), Partitions: []*nodev1.GroupOffset{{Topic: []byte("orders")}}}
+	for _, managed := range []string{"mail", "orders"} {
+		policy := "p, alice, *, consume\np, shop, *, consume\np, shop, billing, consume.group\np, p1, *, manage\np, alice, " + managed + ", manage\n"
+		require.NoError(t, os.WriteFile(r.file, []byte(basePolicy+policy), 0o600))
+		require.NoError(t, r.authz.Reload())
+		call(nodev1.NewKafkaClient(r.proxied).DeleteOffsets(forAlice(r.ctx), request)).ok(t)
+		require.Equal(t, managed == "orders", r.real.Topics().Consumers.Cursor("orders", "billing") == nil, managed)
+	}
+}
