@@ -338,6 +338,7 @@ var markActions = [record.LastAction + 1]string{
 	record.Lease: "lease", record.Adopt: "adopt the lease of", record.Block: "block", record.Delay: "delay", record.Extend: "extend",
 	record.Release: "release", record.Fail: "retry", record.Bury: "give up", record.Cancel: "cancel", record.Redrive: "redrive",
 	record.Purge: "purge below", record.Forget: "forget dead jobs with letters below", record.Tick: "tick",
+	record.Yield: "yield jobs below", record.Report: "report yielded jobs:",
 }
 
 func dumpMark(m *record.Mark, verdict string) Mark {

@@ -189,7 +189,7 @@ func (k *keeper) yield(ctx context.Context, b basis, bytes uint64, now clock.Tim
 		return err
 	}
 	queues, firm := k.yielding(s, now)
-	all, kept := catalog.JobSizer{Before: jobs.Finished}, catalog.JobSizer{Before: jobs.Finished}
+	var all, kept catalog.JobSizer
 	first, end := t.Pins.From, t.FloorLimit(firm, s.floor.Offset)
 	before := first + record.Offset(sort.Search(int(end-first), func(i int) bool {
 		held, heldErr := all.BytesBelow(c, t, s.queues, first+record.Offset(i))

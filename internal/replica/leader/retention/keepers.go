@@ -10,7 +10,6 @@ import (
 
 	"github.com/logd-io/logd/internal/base/clock"
 	"github.com/logd-io/logd/internal/replica/leader/lead"
-	"github.com/logd-io/logd/internal/replica/state/jobs"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
 )
 
@@ -157,8 +156,7 @@ func (ks *keepers) update(name string) *keeper {
 	k := ks.byName[name]
 	if k == nil || k.topic.ID != t.ID {
 		ks.drop(name)
-		sizer := catalog.JobSizer{Before: jobs.Finished}
-		k = &keeper{leader: ks.leader, fullSince: time.Now(), held: sizer, pinned: sizer, firm: sizer, overdue: sizer}
+		k = &keeper{leader: ks.leader, fullSince: time.Now()}
 		ks.byName[name] = k
 	}
 	k.topic = t.NoWait() // a later round finds the records cached

@@ -60,10 +60,8 @@ func (cs *Consumers) QueuesOf(topic string) (queues []*machine.Consumer) {
 	return queues
 }
 
-// JobSizer measures the records of one topic's jobs, again and again. One goroutine uses it.
+// JobSizer measures the records of one topic's unfinished and dead jobs, again and again. One goroutine uses it.
 type JobSizer struct {
-	Before jobs.State // it counts the jobs in earlier states, as in jobs.Tables.Ranges
-
 	// known has the sizes in chunks that also hold other records. An average would mislead: a small reminder often lies
 	// beside a large finished job.
 	known map[chunkShare]uint64
@@ -90,7 +88,7 @@ func (z *JobSizer) BytesBelow(c *Catalog, t Topic, queues jobs.Tables, end recor
 		if err != nil {
 			return err
 		}
-		for from, to := range queues.Ranges(max(lowest, unpacked.offset), end, z.Before) {
+		for from, to := range queues.Ranges(max(lowest, unpacked.offset), end, jobs.Finished) {
 			begin, after, err := c.Space.bytesAround(v, &t, from)
 			if err == nil && to > from+1 {
 				_, after, err = c.Space.bytesAround(v, &t, to-1)
@@ -128,7 +126,7 @@ func (z *JobSizer) inPacks(packs *pack.Store, v *View, t *Topic, queues jobs.Tab
 	var ranges []manifest.Range // of the chunk that count has seen last
 	count := func(k *pack.Chunk) (n uint64) {
 		ranges = ranges[:0]
-		for begin, end := range queues.Ranges(max(from, k.First), min(to, k.Next), z.Before) {
+		for begin, end := range queues.Ranges(max(from, k.First), min(to, k.Next), jobs.Finished) {
 			ranges = append(ranges, manifest.Range{From: begin, To: end})
 			n += uint64(end - begin)
 		}
