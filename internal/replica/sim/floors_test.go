@@ -16,7 +16,7 @@ import (
 // The rules of retention.
 const (
 	ruleRetained = "retention keeps its limits"
-	ruleKept     = "unfinished jobs stay" // with keep_unfinished
+	ruleKept     = "unfinished jobs stay" // unless the topic's own limits delete them
 )
 
 // raiseFloor deletes the records below a position, up to the first open one.
@@ -45,11 +45,48 @@ func (m *simModel) queuesOf(topic string) (queues []*simConsumer) {
 	return queues
 }
 
+// spares reports whether the floor of t must leave jobs their records. From format 6 on, the cluster's limits spare all jobs, and
+// the topic's own age the dead ones.
+func (m *simModel) spares(t *simTopic) bool {
+	if t.config.KeepUnfinished || m.format < entry.Format6 {
+		return t.config.KeepUnfinished
+	}
+	return t.pins != machine.Pins{} || t.isFull || slices.ContainsFunc(m.queuesOf(t.name), func(q *simConsumer) bool {
+		return !t.config.HasOwnRetention() || t.config.RetainAge > 0 && len(q.inState(jobs.Dead)) > 0
+	})
+}
+
+// hasStrictSize reports whether the topic's own size deletes jobs of every kind.
+func (t *simTopic) hasStrictSize() bool { return t.config.RetainSize > 0 && !t.config.KeepUnfinished }
+
+// expiring ends a job whose record has reached its topic's own age.
+var expiring = &record.Mark{Action: record.Skip}
+
+// followExpiry ends those jobs below a new floor that the state machine has ended, if the topic's own age allows it. Whether the
+// entry was stale depends on state that the model lacks. compareConsumers notices any other job that has gone; mu is held.
+func (o *oracle) followExpiry(k *entry.Keep, m *machine.Machine) {
+	t := o.model.topics[k.ID-1]
+	if k.Op != entry.RaiseFloor || t.config.RetainAge == 0 || t.config.KeepUnfinished {
+		return
+	}
+	for _, q := range o.model.queuesOf(t.name) {
+		actual := m.Consumer(q.name)
+		for _, states := range [][]jobs.State{{jobs.Blocked}, {jobs.Fresh, jobs.Scheduled, jobs.Ready, jobs.Delayed}} {
+			for offset := record.Offset(t.lowest); actual != nil && offset < k.To.Offset; offset++ {
+				if q.job(offset).is(states...) && actual.Jobs.Get(offset).State == jobs.Finished {
+					q.top = max(q.top, offset+1)
+					o.model.changeJob(simInput{q, offset}, expiring, nil)
+				}
+			}
+		}
+	}
+}
+
 // follows reports whether the floors for an age affect a topic. Age 0 stands for the cluster's retention.
 func (m *simModel) follows(t *simTopic, age time.Duration) bool {
 	source, isDead := strings.CutSuffix(t.name, record.DeadSuffix)
 	hasLetters := isDead && m.queuesOf(source) != nil
-	return t.config.RetainAge == age && !t.config.KeepUnfinished && (age > 0 || t.config.RetainSize == 0 && t.byKey == nil && !hasLetters)
+	return t.config.RetainAge == age && !m.spares(t) && (age > 0 || t.config.RetainSize == 0 && t.byKey == nil && !hasLetters)
 }
 
 // retain carries out the entries of retention and erasure, but see followPins.
@@ -62,12 +99,12 @@ func (m *simModel) retain(index uint64, c entry.Control) {
 		}
 	}
 	for _, cut := range c.Cuts {
-		if t := m.topics[cut.Topic-1]; t.config == cut.Config && !t.config.KeepUnfinished {
+		if t := m.topics[cut.Topic-1]; t.config == cut.Config && (!m.spares(t) || t.hasStrictSize()) {
 			t.raiseFloor(index, cut.Floor)
 		}
 	}
 	if k := c.Keep; k != nil {
-		if t := m.topics[k.ID-1]; k.Op == entry.ClearFull || k.Op == entry.SetFull && k.Config == t.config {
+		if t := m.topics[k.ID-1]; k.Op == entry.ClearFull || k.Op == entry.SetFull && k.Config == t.config && m.spares(t) {
 			t.isFull = k.Op == entry.SetFull
 		}
 	}
@@ -133,11 +170,12 @@ func (c *simConsumer) confine(before *simConsumer) {
 	}
 }
 
-// followPins takes the floor of a topic with keep_unfinished from the state machine, and derives its pinned records from the
+// followPins takes the floor of a topic that spares jobs from the state machine, and derives its pinned records from the
 // model's queues. Then it checks that the machine lets tasks drop none of them; mu is held.
 func (o *oracle) followPins(t *simTopic, actual machine.Topic, m *machine.Machine) {
 	queues := o.model.queuesOf(t.name)
-	for ; t.config.KeepUnfinished && t.lowest < int(t.offsetFrom(actual.Floor)); t.lowest++ {
+	spares := o.model.spares(t)
+	for ; spares && t.lowest < int(t.offsetFrom(actual.Floor)); t.lowest++ {
 		offset := record.Offset(t.lowest)
 		// A floor in a hole has only a guessed position.
 		if !t.mayLack(offset) && (queues == nil || slices.ContainsFunc(queues, func(q *simConsumer) bool { return q.job(offset).is(jobs.Fresh) })) {
@@ -145,8 +183,9 @@ func (o *oracle) followPins(t *simTopic, actual machine.Topic, m *machine.Machin
 		}
 		t.records[offset].hiddenBy, t.pinned = simEntry(o.applied), append(t.pinned, offset)
 	}
+	dropsAll := !spares || t.hasStrictSize() && !actual.HasPins()
 	t.unpin(o.applied, func(offset record.Offset) bool {
-		return !t.config.KeepUnfinished || !slices.ContainsFunc(queues, func(q *simConsumer) bool { return !q.job(offset).is(jobs.Finished) })
+		return dropsAll || !slices.ContainsFunc(queues, func(q *simConsumer) bool { return !q.job(offset).is(jobs.Finished) })
 	})
 	t.pins = actual.Pins
 	if len(t.pinned) == 0 {

@@ -101,7 +101,7 @@ func (m *simModel) judgeJob(c *simConsumer, mark *record.Mark) machine.Verdict {
 	switch {
 	case mark.Epoch != c.epoch, m.usesErased(mark):
 		return machine.Stale
-	case mark.Action == record.Forget, isAction(mark, record.Skip, record.Purge) && mark.Offset <= end:
+	case isAction(mark, record.Forget, record.Report), isAction(mark, record.Skip, record.Purge) && mark.Offset <= end:
 		return machine.Accepted
 	case mark.Offset >= end, !isOperator && !schedules(mark) && mark.Offset >= c.top+record.Offset(c.settings.MaxOpen):
 		return machine.NotDelivered
@@ -157,6 +157,8 @@ func (c *simConsumer) affected(mark *record.Mark) []record.Offset {
 			func(offset record.Offset) bool {
 				return offset >= mark.Offset || c.job(offset).is(jobs.Leased) || offset < c.topic.pins.To && slices.Contains(c.topic.pinned, offset)
 			})
+	case record.Report: // no queue yields here, so it only sets a time
+		return nil
 	case record.Purge:
 		return c.openBelow(mark.Offset)
 	case record.Cancel: // with End, it takes the untouched jobs that follow

@@ -73,10 +73,11 @@ func (m *simModel) update(first *simTopic, to record.TopicConfig) {
 	if to.PartitionCount() != len(first.whole.partitions) && !m.grow(first, to) {
 		return
 	}
+	endsKeep := !to.KeepUnfinished && (m.format < entry.Format6 || first.config.KeepUnfinished && to.RetainSize > 0)
 	for _, t := range first.whole.partitions {
 		t.configure(to)
 		m.makeTombstones(t)
-		t.isFull = t.isFull && to.KeepUnfinished
+		t.isFull = t.isFull && !endsKeep
 	}
 }
 

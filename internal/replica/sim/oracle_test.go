@@ -195,6 +195,9 @@ func (o *oracle) checkControl(n *simNode, c entry.Control, m *machine.Machine) {
 		if c.Keep != nil && c.Keep.Op == entry.SetFull {
 			o.counts.FullTopics++
 		}
+		if c.Keep != nil {
+			o.followExpiry(c.Keep, m)
+		}
 	case n.host.w.opt.packs:
 		o.checkLimits()
 	}
