@@ -92,7 +92,7 @@ func TestJobCommands(t *testing.T) {
 		s.ok("topic set -retain-age 1s lossy")
 		s.waitOutput("queue list -topic lossy", `false +2 `)
 		for _, line := range []string{"queue list", "queue describe -topic lossy -format json q"} {
-			require.Contains(t, s.exitsWith(0, line).stderr, "has deleted 2 of the jobs")
+			require.Contains(t, s.exitsWith(0, line).stderr, "has ended 2 of the jobs")
 		}
 		require.Contains(t, s.ok("queue job -topic lossy q 0"), "deleted by retention")
 	})
