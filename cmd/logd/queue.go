@@ -80,7 +80,7 @@ func queueCreateCommand() cli.Command {
 		Synopsis: "Create a queue",
 		Args:     "<name>",
 		Long: `Creates a queue, and fails if it exists. A worker creates its queue by itself, so you need this
-only for other settings, a later start, a queue that was deleted, or with queues { create = false }.
+only for other settings, a later start, a deleted queue, or with queues { create = false }.
 -address is a proxy or any node.`,
 		Examples: `queue create -topic orders -from latest mail
 queue create -topic orders -by-key -max-attempts 10 ledger
