@@ -68,7 +68,6 @@ func TestChangesLoseNothingUnasked(t *testing.T) {
 		for age, want := range map[string]string{
 			"1s": `deletes 3 of the 3 records.*\n.*deletes 2 of the scheduled`,
 			"7d": `^A retention period of 7d deletes 2 of the scheduled`,
-			"0":  `^The cluster's retention period of 2d deletes 2 of the scheduled`,
 		} {
 			require.Regexp(t, want, s.runOnTerminal(1, "topic set t -retain-age "+age, "no\n"))
 		}
@@ -77,6 +76,7 @@ func TestChangesLoseNothingUnasked(t *testing.T) {
 		require.Contains(t, s.runOnTerminal(0, "topic set -retain-age 9d t", "t\n"), "Retain: 9d")
 		require.Contains(t, s.runOnTerminal(0, "topic set -retain-age 8d -yes t", ""), "Retain: 8d")
 		require.Contains(t, s.ok("topic set -retain-age 7d t"), "Retain: 7d")
+		require.Contains(t, s.runOnTerminal(0, "topic set -retain-age 0 t", ""), "as the cluster does", "whose age deletes no job")
 	})
 	user.run("a key in a topic without keys", func(t *testing.T, s shell) {
 		s.ok("topic create settings")
