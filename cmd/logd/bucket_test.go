@@ -87,7 +87,13 @@ func TestValidateChecksTheBucketWithoutARequest(t *testing.T) {
 func TestCommandsOfANodeWhoseBucketFails(t *testing.T) {
 	server, _ := bucketShell(t)
 	denied := s3test.Refuse(http.StatusForbidden, "AccessDenied")
-	server.SetFault(denied)
+	server.SetFault(func(w http.ResponseWriter, r *http.Request, store http.Handler) {
+		if r.Method == http.MethodGet { // an empty log waits until it can read the bucket
+			store.ServeHTTP(w, r)
+			return
+		}
+		denied(w, r, store)
+	})
 	c := clustertest.Start(t, func(o *devcluster.Options) {
 		o.Nodes, o.Configure = 1, func(n *config.Node) {
 			n.Bucket = config.Bucket{
@@ -104,7 +110,7 @@ func TestCommandsOfANodeWhoseBucketFails(t *testing.T) {
 			return nil
 		})
 	}
-	shell{t, nil}.exitsWith(0, "wait -timeout 1m -admin", address) // an empty log gives the bucket ten seconds
+	shell{t, nil}.exitsWith(0, "wait -timeout 1m -admin", address)
 	admin.ok("topic create -keys newest t")
 	admin.ok("produce -topic t -record-key k a b")
 	awaitStatus(`(?s)the bucket fails: .*AccessDenied.*Restore point +none yet`)

@@ -56,7 +56,7 @@ func TestPastingTheRuleOfARefusalAllowsTheCall(t *testing.T) {
 	require.Equal(t, []string{"p, proxy1, out, consume.read"}, needs(command(user, "audit digest -topic out "+t.TempDir())))
 	require.Equal(t, []string{"p, proxy1, out, consume.read"}, needs(command(user, "topic describe out")))
 	require.Contains(t, needs(command(user, "erase -topic out -offset 0")), "p, proxy1, out, manage")
-	require.Contains(t, needs(command(user, "erase -topic jobs -offset 0 -dry-run")), "p, proxy1, jobs.dead, manage")
+	require.Equal(t, []string{"p, proxy1, jobs, manage"}, needs(command(user, "erase -topic jobs -offset 0 -dry-run")), "it covers the dead letters")
 	require.Contains(t, needs(command(user, "backup -o "+filepath.Join(t.TempDir(), "backup"))), "p, proxy1, *, manage")
 	require.Equal(t, []string{"p, proxy1, *, produce", "p, proxy1, jobs, consume.ack"}, needs(func() string {
 		req := &logv1.TopicProduceRequest{Topic: "out", Record: &logv1.Record{}, Done: received.GetDeliveries()[0].GetReceipt()}

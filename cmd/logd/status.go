@@ -22,8 +22,8 @@ func statusCommand() cli.Command {
 		Long: `Asks the node's admin server, which serves only its own machine or, with TLS, holders of a
 certificate of role admin.
 
-The column POLICY has a digest of each node's acl. The command warns if they differ. It also lists the
-rules that calls at this node will need under consumer_names = "enforce", or in format 6.`,
+The column POLICY has a digest of each node's acl. The command warns if they differ. It also
+lists the rules that calls at this node will need under consumer_names = "enforce", or in format 6.`,
 		Examples: "status\nstatus -format json",
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			admin := adminFlags(fs, env)
