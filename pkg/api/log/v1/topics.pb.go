@@ -772,7 +772,7 @@ type Topic struct {
 	KeepUnfinished bool `protobuf:"varint,10,opt,name=keep_unfinished,json=keepUnfinished,proto3" json:"keep_unfinished,omitempty"`
 	// About what the topic's records take on each node's disk, after compression.
 	StoredBytes uint64 `protobuf:"varint,11,opt,name=stored_bytes,json=storedBytes,proto3" json:"stored_bytes,omitempty"`
-	// With keep_unfinished: the unfinished jobs below lowest, in all queues. Only those queues read them.
+	// The unfinished jobs below lowest, in all queues. Only those queues read them.
 	PinnedJobs uint64 `protobuf:"varint,12,opt,name=pinned_jobs,json=pinnedJobs,proto3" json:"pinned_jobs,omitempty"`
 	// A topic with keys is exempt from the cluster's retention.
 	Keys KeyMode `protobuf:"varint,13,opt,name=keys,proto3,enum=log.v1.KeyMode" json:"keys,omitempty"`
