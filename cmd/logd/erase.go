@@ -24,8 +24,9 @@ func eraseCommand() cli.Command {
 		Name:     "erase",
 		Synopsis: "Remove records from every disk",
 		Long: `Permanently replaces records by empty placeholders, and also their dead letters and their jobs'
-errors. Mirrors repeat that in their targets. Offsets stay, and queues skip placeholders. On a terminal,
-the command asks first. You may retry it. If it has to leave a copy, it names the topic and exits with 1.
+errors. Mirrors repeat that in their targets. Offsets stay, and queues skip placeholders. On a
+terminal, the command asks first. You may retry it. If it has to leave a copy, it names the topic
+and exits with 1.
 -record-key and -all cover all partitions. -offset needs one of them, like -topic orders:1.
 
 In a topic with keys, -record-key also deletes the key and compacts the topic. The tombstone
