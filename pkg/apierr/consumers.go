@@ -71,8 +71,10 @@ func (e GroupNotFound) GRPCStatus() *status.Status {
 // QueueNotFound says that the topic has no such queue, or that a receipt is from an earlier queue of that name.
 type QueueNotFound struct {
 	Topic, Queue string
-	IsReplaced   bool // a queue of that name exists; only the message says so
+	IsReplaced   bool // a queue of that name exists
 }
+
+const whyReplaced = "replaced"
 
 func (e QueueNotFound) Error() string {
 	if e.IsReplaced {
@@ -83,7 +85,11 @@ func (e QueueNotFound) Error() string {
 
 // GRPCStatus returns e as a gRPC status.
 func (e QueueNotFound) GRPCStatus() *status.Status {
-	return build(codes.NotFound, ReasonQueueNotFound, e.Error(), map[string]string{KeyTopic: e.Topic, KeyName: e.Queue})
+	metadata := map[string]string{KeyTopic: e.Topic, KeyName: e.Queue}
+	if e.IsReplaced {
+		metadata[KeyWhy] = whyReplaced
+	}
+	return build(codes.NotFound, ReasonQueueNotFound, e.Error(), metadata)
 }
 
 // AlreadyDone refuses a produce because the cursor or queue Name has already finished its input record.
@@ -157,7 +163,7 @@ func (i Info) consumerErr() error {
 	case ReasonGroupNotFound:
 		return GroupNotFound{Group: name}
 	case ReasonQueueNotFound:
-		return QueueNotFound{Topic: topic, Queue: name}
+		return QueueNotFound{Topic: topic, Queue: name, IsReplaced: i.Metadata[KeyWhy] == whyReplaced}
 	case ReasonAlreadyDone:
 		return AlreadyDone{Topic: topic, Name: name, Why: i.Metadata[KeyWhy]}
 	case ReasonJobsLost:
