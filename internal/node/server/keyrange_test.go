@@ -35,6 +35,8 @@ func TestAStrictReadOfAKeyFailsLikeAStream(t *testing.T) {
 	read := func(from, until uint64) callResult[*logv1.ReadKeyResponse] {
 		return call(r.keys.ReadRange(r.ctx, &logv1.ReadKeyRangeRequest{Topic: "orders", Key: []byte("a"), Offset: from, Until: &until, WithDeleted: true, Strict: true}))
 	}
+	require.Equal(t, apierr.KeysDisabled{Topic: "orders", IsMissing: true}, r.write(toKey("a", 5, nil)).refusal(t))
+	call(r.root.CreateTopic(r.ctx, &logv1.CreateTopicRequest{Topic: "orders"})).ok(t)
 	r.write(toKey("a", 5, nil)).ok(t)
 	require.Equal(t, apierr.KeysDisabled{Topic: "orders"}, read(0, 5).refusal(t))
 	call(r.root.SetTopic(r.ctx, &logv1.SetTopicRequest{Topic: "orders", Keys: new(logv1.KeyMode_KEY_MODE_HISTORY)})).ok(t)

@@ -130,6 +130,7 @@ func TestRefusedCallsOnKeysNameTheirCause(t *testing.T) {
 
 func TestKeysWithoutAnIndexAreScannedInSteps(t *testing.T) {
 	r := startKeyRig(t)
+	call(r.root.CreateTopic(r.ctx, &logv1.CreateTopicRequest{Topic: "orders"})).ok(t)
 	r.write(toKey("a", 5, nil)).ok(t)
 	filler := toKey("b", 10, nil)
 	filler.Records[0].Value = make([]byte, 100_000)
