@@ -120,9 +120,10 @@ func startReplicaRig(t testing.TB, policy string, configure func(*replica.Config
 	require.NoError(t, rep.Bootstrap(t.Context(), cluster, []string{selfID}))
 	require.Eventually(t, func() bool { return rep.View().IsLeader }, testTimeout, time.Millisecond)
 	onConsumers := new(atomic.Pointer[func()])
-	p := startWithPolicy(t, basePolicy+policy, append(tweak, func(c *server.Config) {
+	useReplica := func(c *server.Config) {
 		c.Replica, c.Log = controlledReplica{rep, c.Replica.(*node), onConsumers}, rep.Log()
-	})...)
+	}
+	p := startWithPolicy(t, basePolicy+policy, append([]func(*server.Config){useReplica}, tweak...)...)
 	return &topicRig{
 		policyRig: p, real: rep, ctx: ctxOf(t), onConsumers: onConsumers,
 		root:  logv1.NewTopicsClient(p.dial(tlsconf.RoleAdmin, "root")),
