@@ -209,6 +209,8 @@ func (r *auditRig) prepare(name string) {
 		{logv1.Topics_RewindCursor_FullMethodName, `topic: "$" cursor: "c" offset: 1`},
 		{logv1.Topics_SetQueue_FullMethodName, `topic: "$" queue: "q" create: true`},
 		{nodev1.Kafka_CommitOffsets_FullMethodName, `group: "g-$" generation: -1 offsets {topic: "$" offset: 1} offsets {topic: "wide-$" partition: 2 offset: 1}`},
+		// The first search for a topic's start commits an entry, which a reset would wait for before it decides anything.
+		{logv1.Groups_Reset_FullMethodName, `group: "g-$" before_end: 0 dry_run: true`},
 		{nodev1.Mirror_ChangeLink_FullMethodName, mirrorRequest(entry.MirrorChange{Op: entry.Follow, Patterns: entry.Patterns{"copy-*"}})},
 		{nodev1.Mirror_ChangeCopies_FullMethodName, mirrorRequest(entry.MirrorChange{Op: entry.Bind, Bindings: []entry.Binding{{Name: "copy-tXX", SourceID: 1}}})},
 	} {
