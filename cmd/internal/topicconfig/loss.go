@@ -95,8 +95,8 @@ func followsCluster(t *logv1.Topic, s client.TopicSettings) bool {
 func otherLossWarnings(t *logv1.Topic, s client.TopicSettings) (lines []string) {
 	hasRecords := apiconf.Records(t) > 0
 	lowersSize := s.RetainSize != nil && *s.RetainSize > 0 && *s.RetainSize < t.GetRetainBytes()
-	if lowersSize && t.GetPinnedJobs() > 0 {
-		lines = append(lines, fmt.Sprintf("The %d pinned jobs of topic %s count towards its size. Beyond %s, its queues forget their dead jobs, and then it refuses produces.",
+	if lowersSize && t.GetKeepUnfinished() && t.GetPinnedJobs() > 0 {
+		lines = append(lines, fmt.Sprintf("The %d pinned jobs of topic %s count towards its size. Beyond %s, it refuses produces.",
 			t.GetPinnedJobs(), t.GetName(), syntax.Size(*s.RetainSize)))
 	}
 	if size := t.GetPreview().GetClusterBytes(); size > 0 && hasRecords {
