@@ -173,8 +173,8 @@ The target then has every record that the source has acknowledged. It accepts pr
 consumers, and refuses mirrors from this source. You may retry the command, but not undo it.
 
 If the source does not respond or a topic is stopped, the command prints for each topic the last
-offset copied and the last one seen in the source. It then promotes only with -force, and the topics
-leave a gap, so that no new record gets the offset of a lost one.`,
+offset copied and the last one seen in the source. It then promotes only with -force, and the
+topics leave a gap, so that no new record gets the offset of a lost one.`,
 		Examples: `mirror promote -config mirror.hcl
 mirror promote -to b1:8400 -force`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
