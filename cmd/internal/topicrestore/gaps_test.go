@@ -2,6 +2,7 @@ package topicrestore
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -21,6 +22,7 @@ import (
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/replica/export"
 	"github.com/logd-io/logd/internal/replica/offline"
+	"github.com/logd-io/logd/internal/replica/state/jobs"
 	"github.com/logd-io/logd/internal/replica/store/datadir"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/wire/apiconf"
@@ -414,4 +416,85 @@ func TestGapsSurviveEveryWayToANewCluster(t *testing.T) {
 	cursor, err := g.proxy.Topic("plain").Cursor("behind").Describe(g.ctx)
 	require.NoError(t, err)
 	require.EqualValues(t, 1, cursor.GetLag())
+}
+
+// upToGaps returns c without what the gaps of a restore change. saved has the partitions' ends before those.
+func (c contents) upToGaps(saved contents) contents {
+	c.Topics, c.Consumers = slices.Clone(c.Topics), slices.Clone(c.Consumers)
+	ends := map[string]record.Offset{}
+	for i := range c.Topics {
+		if t := &c.Topics[i]; len(t.Gaps) == 1 && t.Gaps[0].To == t.Next {
+			t.Next, t.Gaps = t.Gaps[0].From, nil
+		}
+		ends[saved.Topics[i].Name] = saved.Topics[i].Next
+	}
+	for i := range c.Consumers {
+		k := &c.Consumers[i]
+		end := ends[k.Topic]
+		if k.Queue { // the fresh jobs before a gap have a row
+			var rows []jobs.Job
+			for j := range k.Rows {
+				rows = append(rows, *j)
+			}
+			if k.Next < end {
+				rows = append(rows, jobs.Job{Offset: k.Next, Link: end})
+			}
+			slices.SortFunc(rows, func(a, b jobs.Job) int { return cmp.Compare(a.Offset, b.Offset) })
+			k.Next, k.Pages = end, []jobs.Page{{Rows: rows}}
+		}
+		k.Next = min(k.Next, end)
+	}
+	return c
+}
+
+func TestAReceiptFromBeforeARestoreIsCalledStale(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, 1, nil)
+	s.produce("orders", "ann")
+	q := s.proxy.Topic("orders").Queue("work")
+	got, err := q.Receive(s.ctx, client.ReceiveOptions{Wait: time.Minute})
+	require.NoError(t, err)
+	s.mustRestore(s.backup(), Options{Replace: true})
+	_, err = q.Ack(s.ctx, got[0].GetReceipt())
+	require.ErrorContains(t, err, "was restored or recreated")
+}
+
+func TestJobsStayPinnedOnBothSidesOfAGap(t *testing.T) {
+	t.Parallel()
+	g := &gapped{site: startSite(t, 1, nil)}
+	g.create("plain", client.TopicSettings{KeepUnfinished: new(true), RetainSize: new(uint64(1 << 30))})
+	viaBackup := func() {
+		file, err := os.ReadFile(g.backup())
+		require.NoError(t, err)
+		g.importBackup(file)
+	}
+	leaveOneOfThree := func(pinned string) {
+		g.produce("plain", "done", pinned, "done")
+		q := g.proxy.Topic("plain").Queue("work")
+		for range 3 {
+			got, err := q.Receive(g.ctx, client.ReceiveOptions{Wait: time.Minute})
+			require.NoError(t, err)
+			if string(got[0].GetRecord().GetKey()) == pinned {
+				_, err = q.GiveUp(g.ctx, "broken", got[0].GetReceipt())
+			} else {
+				_, err = q.Ack(g.ctx, got[0].GetReceipt())
+			}
+			require.NoError(t, err)
+		}
+	}
+	leaveOneOfThree("before")
+	viaBackup()
+	leaveOneOfThree("after")
+	_, err := g.proxy.Topic("plain").SetRetention(g.ctx, time.Second)
+	require.NoError(t, err)
+	g.await("the floor passes all", func() bool { return g.describe("plain").GetLowest() == g.describe("plain").GetNext() })
+	for _, move := range []func(){func() {}, viaBackup, g.failOver, viaBackup} {
+		move()
+		var keys []string
+		for j, err := range g.proxy.Topic("plain").Queue("work").Jobs(g.ctx, client.JobFilter{}) {
+			require.NoError(t, err)
+			keys = append(keys, string(j.GetRecord().GetKey()))
+		}
+		require.Equal(t, []string{"before", "after"}, keys)
+	}
 }

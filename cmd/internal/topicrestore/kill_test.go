@@ -123,7 +123,7 @@ func newAccident(s *site) *accident {
 func (a *accident) requireRestored() {
 	a.t.Helper()
 	result := a.mustRestore(a.file, Options{WorkDir: a.workDir, Replace: true, Erasures: erasures(a.t, victimErasures)})
-	require.Equal(a.t, a.want, a.contents("orders"))
+	require.Equal(a.t, a.want.upToGaps(a.want), a.contents("orders").upToGaps(a.want))
 	require.Equal(a.t, a.other, a.contents("other"))
 	require.Equal(a.t, a.present, contentsOf(a.t, result.Replaced, "orders"))
 	require.Empty(a.t, contentsOf(a.t, result.Replaced, "other").Topics)

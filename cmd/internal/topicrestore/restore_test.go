@@ -341,7 +341,7 @@ func TestAStandbyGetsTheRestoredTopic(t *testing.T) {
 	s.mustRestore(file, Options{Replace: true})
 	await(mirror.Recreated, 0)
 	standby.delete("orders")
-	await(mirror.Copying, 2)
+	await(mirror.Copying, 4) // the last offset of its gap
 	require.Equal(t, contentsOf(t, file, "orders").Records, standby.contents("orders").Records)
 	require.NoError(t, stop())
 
