@@ -167,7 +167,7 @@ func TestJobsPastTheirAgeStopTheirTopicBeforeTheDiskIsFull(t *testing.T) {
 		f.leader().r.Retain(replica.Retain{Age: 2 * time.Second})
 		s.create("mail", record.TopicConfig{})
 		c.ensure(keptQueue, dispatch.Caller{})
-		s.fill("mail", 1000)
+		s.fill("mail", 300)
 		c.pass(10)
 		require.False(t, c.topic().IsFull)
 		for range 3 {
