@@ -63,6 +63,7 @@ var wrappedRequests = map[string]proto.Message{
 func (r *topicRig) usePartition(name string) *strings.Replacer {
 	call(r.root.Produce(r.ctx, &logv1.TopicProduceRequest{Topic: name, Record: &logv1.Record{Key: []byte("k")}})).ok(r.t)
 	done := call(r.root.Consume(r.ctx, &logv1.TopicConsumeRequest{Topic: name, Cursor: "c"})).ok(r.t).Done
+	call(r.root.SetQueue(r.ctx, &logv1.SetQueueRequest{Topic: name, Queue: "q"})).ok(r.t) // no use brings a deleted queue back
 	job := call(r.root.Receive(r.ctx, &logv1.ReceiveRequest{Topic: name, Queue: "q"})).ok(r.t).Deliveries[0]
 	return strings.NewReplacer("DONE", done, "RECEIPT", job.Receipt)
 }
@@ -100,6 +101,9 @@ func TestEveryCallTakesAPartitionAndRefusesItsBareName(t *testing.T) {
 			require.NoError(t, r.real.CreateTopic(r.ctx, base, record.TopicConfig{Partitions: 2, Keys: record.KeysHistory}, 0))
 			for _, name := range []string{base + ":1", base + ":0"} {
 				fields := r.usePartition(name).Replace(variant + `"with_holes":true,"queue":"q","name":"q","receipts":["RECEIPT"],"offsets":[0],"key":"aw==","keys":["aw=="],`)
+				if short == "Topics/Erase" { // its key excludes the variant's field
+					fields = variant
+				}
 				if short == "Mirror/StartTopic" { // it needs an empty partition
 					call(r.root.TrimTopic(r.ctx, &logv1.TrimTopicRequest{Topic: name, Before: 1})).ok(t)
 				}
