@@ -180,6 +180,7 @@ func (s *session) erase(ctx context.Context, p *pair, e *nodev1.MirrorErasure) e
 	}
 	p.target.Origin.Erased = e.GetTime()
 	if skipsGap {
+		s.hasConsumers = false // the last snapshot has left this topic out, so a catch-up is not over
 		return errReplan
 	}
 	return nil

@@ -27,6 +27,11 @@ const maxDescribedRanges = 20_000
 // describeErased adds to the description of t what the mirror needs to know of erasures, and of a record that the copy has refused.
 func (s *Service) describeErased(t *catalog.Topic, d *nodev1.MirrorTopic) {
 	if e := t.Erasures; e.Last != 0 {
+		// Another topic's erasure raises Forgotten, and the catalog then refreshes only that topic.
+		s.Replica.ReadState(func(m *machine.Machine) {
+			now, _ := m.TopicByID(t.ID)
+			e.Forgotten = max(e.Forgotten, now.Erasures.Forgotten)
+		})
 		d.Erasures = &nodev1.MirrorErasures{Last: e.Last, Forgotten: e.Forgotten, LastAsCopy: e.LastAsCopy}
 	}
 	if d.Origin != nil {
