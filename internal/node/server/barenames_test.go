@@ -63,7 +63,7 @@ var wrappedRequests = map[string]proto.Message{
 func (r *topicRig) usePartition(name string) *strings.Replacer {
 	call(r.root.Produce(r.ctx, &logv1.TopicProduceRequest{Topic: name, Record: &logv1.Record{Key: []byte("k")}})).ok(r.t)
 	done := call(r.root.Consume(r.ctx, &logv1.TopicConsumeRequest{Topic: name, Cursor: "c"})).ok(r.t).Done
-	call(r.root.SetQueue(r.ctx, &logv1.SetQueueRequest{Topic: name, Queue: "q"})).ok(r.t) // no use brings a deleted queue back
+	call(r.root.SetQueue(r.ctx, &logv1.SetQueueRequest{Topic: name, Queue: "q", Create: true})).ok(r.t) // no use brings a deleted queue back
 	job := call(r.root.Receive(r.ctx, &logv1.ReceiveRequest{Topic: name, Queue: "q"})).ok(r.t).Deliveries[0]
 	return strings.NewReplacer("DONE", done, "RECEIPT", job.Receipt)
 }
