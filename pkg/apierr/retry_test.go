@@ -42,7 +42,7 @@ func TestWhichErrorsAllowARetry(t *testing.T) {
 			apierr.UnknownProducer{}, apierr.Conflict{}, apierr.KeyConflict{}, apierr.TopicNotFound{}, apierr.TopicExists{},
 			apierr.TopicLimit{}, apierr.Partitioned{}, apierr.AppendOnly{}, apierr.CursorMoved{}, apierr.CursorNotFound{},
 			apierr.QueueNotFound{}, apierr.GroupNotFound{}, apierr.AlreadyDone{}, apierr.ConsumerLimit{}, apierr.KeyNotFound{},
-			apierr.KeysDisabled{}, apierr.Compacted{}, apierr.TombstonesMissed{},
+			apierr.KeysDisabled{}, apierr.Compacted{}, apierr.TombstonesMissed{}, apierr.JobsLost{}, apierr.ValueErased{},
 			apierr.Unauthenticated{}, apierr.PermissionDenied{}, apierr.Precondition{}, apierr.Corrupt{},
 			status.Error(codes.Unavailable, "remote error: tls: bad certificate"), status.Error(codes.Unavailable, "x509: unknown authority"),
 			status.Error(codes.Canceled, ""), context.Canceled, status.Error(codes.Unimplemented, ""), status.Error(codes.Internal, ""),
