@@ -342,8 +342,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: Unfinished jobs take {{ $value | humanizePercentage }} of the retain_size of topic {{ $labels.topic }}.
-          description: The topic has keep_unfinished. At 100 %, writes to the topic fail. No job is lost.
+          summary: Jobs take {{ $value | humanizePercentage }} of the space at which topic {{ $labels.topic }} is full.
+          description: At 100 %, writes to the topic fail. No job is lost.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdunfinishednearlimit
       - alert: LogdSurveyStale
         expr: logd_consumers_survey_age_seconds > 300
@@ -373,12 +373,12 @@ groups:
           description: The leader's admin page names the limit and its largest user. At the limit, creating one fails with TOPIC_LIMIT or CONSUMER_LIMIT. Existing ones keep working.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdtopicsnearlimit
       - alert: LogdJobsNearLimit
-        expr: max by (cluster, namespace, job) ((logd_quota_used{kind="jobs"} - on (cluster, namespace, job, instance) logd_consumers_jobs{state="dead"}) / on (cluster, namespace, job, instance) logd_quota_limit{kind="jobs"}) >= 0.64
+        expr: max by (cluster, namespace, job) (logd_quota_used{kind="jobs"} / on (cluster, namespace, job, instance) logd_quota_limit{kind="jobs"}) >= 0.64
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: The unfinished jobs of {{ $labels.job }} take {{ $value | humanizePercentage }} of queues.max_jobs.
+          summary: The tracked jobs of {{ $labels.job }} take {{ $value | humanizePercentage }} of queues.max_jobs.
           description: The admin page names the largest queue. At 80 %, scheduling fails, and at 85 % a busy key holds up its queue. From 90 % on, queues stop taking new jobs.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdjobsnearlimit
       - alert: LogdRequestIDWindowShort

@@ -445,11 +445,10 @@ groups:
       severity: critical
   - alert: LogdUnfinishedNearLimit
     annotations:
-      description: The topic has keep_unfinished. At 100 %, writes to the topic fail.
-        No job is lost.
+      description: At 100 %, writes to the topic fail. No job is lost.
       runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdunfinishednearlimit
-      summary: Unfinished jobs take {{ $value | humanizePercentage }} of the retain_size
-        of topic {{ $labels.topic }}.
+      summary: Jobs take {{ $value | humanizePercentage }} of the space at which topic
+        {{ $labels.topic }} is full.
     expr: logd_topic_unfinished_ratio > 0.8
     for: 5m
     labels:
@@ -498,10 +497,9 @@ groups:
         and at 85 % a busy key holds up its queue. From 90 % on, queues stop taking
         new jobs.
       runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdjobsnearlimit
-      summary: The unfinished jobs of {{ $labels.job }} take {{ $value | humanizePercentage
+      summary: The tracked jobs of {{ $labels.job }} take {{ $value | humanizePercentage
         }} of queues.max_jobs.
-    expr: max by (cluster, namespace, job) ((logd_quota_used{kind="jobs"} - on (cluster,
-      namespace, job, instance) logd_consumers_jobs{state="dead"}) / on (cluster,
+    expr: max by (cluster, namespace, job) (logd_quota_used{kind="jobs"} / on (cluster,
       namespace, job, instance) logd_quota_limit{kind="jobs"}) >= 0.64
     for: 5m
     labels:
