@@ -174,7 +174,7 @@ func waitingTransactions(w *world, t *topic, detour func() bool) {
 func guardOpenRecord(w *world, t *topic) func() bool {
 	w.begin(t, withValue(ownKey))
 	r := t.records[0]
-	return func() bool { return w.hasOpen(t, r) }
+	return func() bool { return w.hasOpen(t, r) && !r.isErased }
 }
 
 // guardValueBeforeAbort follows a key's value by an aborted value and an aborted tombstone.
