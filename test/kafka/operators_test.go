@@ -59,7 +59,7 @@ func awaitSeries(t *testing.T, reg *prometheus.Registry, want map[string]float64
 func TestOperatorsSeeGroups(t *testing.T) {
 	t.Parallel()
 	registries := map[string]*prometheus.Registry{}
-	c := start(t, oneNode, withRules(t, "p, shop, shop*, consume.group", "p, shop, orders, consume.read"), func(o *devcluster.Options) {
+	c := start(t, oneNode, withRules(t, "p, proxy1, *, consume.group", "p, shop, shop*, consume.group", "p, shop, orders, consume.read"), func(o *devcluster.Options) {
 		o.Registry = func(name string) *prometheus.Registry {
 			registries[name] = prometheus.NewRegistry()
 			return registries[name]
