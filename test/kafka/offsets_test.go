@@ -110,7 +110,8 @@ func TestCommittedOffsets(t *testing.T) {
 	t.Parallel()
 	audit := new(lockedBuffer)
 	c := start(t, oneNode, func(o *devcluster.Options) { o.Logger = hclog.New(&hclog.LoggerOptions{Output: audit}) },
-		withRules(t, "p, shop, shop*, consume.group", "p, shop, orders, consume.commit", "p, shop, wide, consume.read", "p, bulk, *, consume"))
+		withRules(t, "p, proxy1, *, consume.group", "p, shop, shop*, consume.group",
+			"p, shop, orders, consume.commit", "p, shop, wide, consume.read", "p, bulk, *, consume"))
 	c.createTopic("wide", 1000)
 	c.createTopic("secret", 1)
 	for range 5 {
