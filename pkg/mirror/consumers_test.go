@@ -107,6 +107,8 @@ func TestAQueueWaitsForItsStoppedDeadLetters(t *testing.T) {
 	require.NoError(t, mail.Delete(ctx))
 	_, err = a.Topic("orders.dead").Delete(ctx)
 	require.NoError(t, err)
+	_, err = mail.Ensure(ctx, nil)
+	require.NoError(t, err)
 	giveUpNext(t, mail)
 	require.Equal(t, Recreated, topicOf(mirrorOnce(a, b), "orders.dead").State)
 

@@ -8,7 +8,6 @@ import (
 	"hash/crc32"
 	"hash/maphash"
 	"slices"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -64,7 +63,7 @@ func TestJobsSurviveEveryCrash(t *testing.T) {
 	})
 }
 
-// A crash comes after the trim of a settled letter, and before the leader's sweep frees the letter's row. The recovered node
+// A crash comes after the trim of a scheduled job, and before the leader's sweep frees the job's row. The recovered node
 // must still have that row, and its own first sweep must free it and change nothing else.
 func TestSweepResumesAfterACrash(t *testing.T) {
 	t.Parallel()
@@ -73,16 +72,17 @@ func TestSweepResumesAfterACrash(t *testing.T) {
 		var left *memfs.FS
 		var unswept, swept string
 		withNode(t, mem, func(n *node) {
-			for _, call := range n.callsUntilLetterIsTrimmed() {
-				call()
-			}
+			_, err := n.Consumers().Change(t.Context(), dispatch.Caller{}, mail, dispatch.Change{Op: entry.Ensure})
+			require.NoError(t, err)
+			n.produce("ab", time.Hour, record.NoCompression)
+			require.NoError(t, n.TrimTopic(t.Context(), mail.Topic, 0, 1))
 			left = mem.KillAt(mem.Ops())
 			unswept = n.describeJobs()
 			awaitSweep()
 			swept = n.describeJobs()
 		})
 		require.Contains(t, unswept, " 2 rows,")
-		require.Equal(t, strings.Replace(unswept, " 2 rows,", " 1 rows,", 1), swept)
+		require.Regexp(t, " 1 rows,.* Skipped:0x1,", swept)
 		withNode(t, left, func(n *node) {
 			require.Equal(t, unswept, n.describeJobs())
 			awaitSweep()
@@ -137,14 +137,6 @@ func withNode(t *testing.T, mem *memfs.FS, use func(*node)) {
 
 // queueCalls returns calls that each change the queue by one entry.
 func (n *node) queueCalls() []func() {
-	return append(n.callsUntilLetterIsTrimmed(),
-		awaitSweep, // the leader frees the row of the settled letter
-		func() { require.NoError(n.t, n.TrimTopic(n.t.Context(), mail.Topic, 0, 8)) }, // inside a batch; it frees segments
-	)
-}
-
-// callsUntilLetterIsTrimmed returns the first of queueCalls. They leave one leased job, and the row of a settled letter.
-func (n *node) callsUntilLetterIsTrimmed() []func() {
 	ctx, d := n.t.Context(), n.Consumers()
 	must := func(_ any, err error) { require.NoError(n.t, err) }
 	change := func(c dispatch.Change) { must(d.Change(ctx, dispatch.Caller{}, mail, c)) }
@@ -177,6 +169,7 @@ func (n *node) callsUntilLetterIsTrimmed() []func() {
 		func() { change(dispatch.Change{Op: entry.Rewind, Offset: new(record.Offset(9))}) }, // scheduled jobs would take a second entry
 		func() { n.receive(1) },
 		func() { must(nil, n.TrimTopic(ctx, mail.Topic+record.DeadSuffix, 0, 1)) },
+		func() { must(nil, n.TrimTopic(ctx, mail.Topic, 0, 8)) }, // inside a batch; it frees segments
 	}
 }
 
