@@ -64,7 +64,7 @@ func TestGroupReset(t *testing.T) {
 	t.Parallel()
 	c := start(t, oneNode, withRules(t,
 		"p, app, *, consume.group", "p, app, *, consume.read", "p, app, *, consume.commit",
-		"p, ops, team*, consume.group", "p, ops, orders, consume.manage"))
+		"p, proxy1, *, consume.group", "p, ops, team*, consume.group", "p, ops, orders, consume.manage"))
 	r := resetRig{c, c.addProxy(func(p *config.Proxy) { p.Principal = "app" }).broker}
 	c.createTopic("orders", 3)
 	c.createTopic("payments", 1)
@@ -175,7 +175,8 @@ func (r resetRig) testNativeCursors(t *testing.T) {
 	_ = r.requireRefused(t, r.log, k.group, "", codes.FailedPrecondition, text)
 	_, err := r.log.Topic("orders").Cursor(k.group).RewindTo(t.Context(), client.Bound{})
 	require.NoError(t, err)
-	k.are(kerr.TopicAuthorizationFailed, k.commit(0, "", 0, 2))
+	_ = r.requireRefused(t, r.log, k.group, "orders:2", codes.FailedPrecondition, text)
+	k.are(nil, k.commit(0, "", 0, 2)) // but the group may go on from there
 }
 
 func (r resetRig) testRefusals(t *testing.T) {
