@@ -9,7 +9,6 @@ import (
 	"github.com/logd-io/logd/internal/base/syntax"
 	"github.com/logd-io/logd/internal/clients/jobrange"
 	"github.com/logd-io/logd/internal/replica/state/entry"
-	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -87,19 +86,10 @@ func (t *topic) restart(q *queue, from uint64) {
 func (w *world) deleteQueue(t *topic, q *queue) {
 	w.callQueue("delete queue", t, q.name, "", func(ctx context.Context, cq *client.Queue) error { return cq.Delete(ctx) }, func() {
 		delete(t.queues, q.name)
-		if first := w.topics[t.base()]; w.hasFormat6() {
+		if first := w.topics[t.base()]; w.format >= entry.Format6 {
 			first.deletedQueues = append(slices.Clip(first.deletedQueues), q.name)
 		}
 	})
-}
-
-// hasFormat6 asks the leader.
-func (w *world) hasFormat6() bool {
-	stats, err := nodev1.NewNodeClient(w.cluster.leader().client.Conn()).Stats(w.t.Context(), &nodev1.StatsRequest{})
-	if err != nil {
-		w.violation("call failed", "stats: %v", err)
-	}
-	return stats.GetFormat() >= entry.Format6
 }
 
 // outcome is what a worker does with a job.

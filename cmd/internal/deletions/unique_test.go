@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -79,7 +80,7 @@ func (w *world) finishUnique(t *topic, j *job, receipt string) {
 		values := t.history(key)
 		hasNewer := len(values) > 0 && slices.Max(values) > j.record.offset
 		switch {
-		case hasTombstone && len(t.queues) > 1 && w.hasFormat6():
+		case hasTombstone && len(t.queues) > 1 && w.format >= entry.Format6:
 			w.violation("deleted without a cause", "finishing job %d has deleted its key for the other queues of %s", j.record.offset, t.name)
 		case isShared && len(w.queueNames(t)) == 1:
 			w.violation("not deleted", "the only queue of %s cannot free the key %s", t.name, key)
