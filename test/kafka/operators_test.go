@@ -124,7 +124,7 @@ func TestOperatorsSeeGroups(t *testing.T) {
 	t.Run("permissions", func(t *testing.T) {
 		get := c.routesAs("shop")
 		require.Regexp(t, `\[{"name":"shop[^}]*"lag":3}]`, get(t, http.StatusOK, ""))
-		require.Contains(t, get(t, http.StatusOK, "?topic=secret"), `"groups":[]`)
+		require.Contains(t, get(t, http.StatusNotFound, "?topic=secret"), "TOPIC_NOT_FOUND", "as if it did not exist")
 		require.NotContains(t, get(t, http.StatusOK, shop), "secret")
 		for _, path := range []string{"/007", "/missing"} {
 			require.Contains(t, get(t, http.StatusForbidden, path), "consume.group")
