@@ -176,7 +176,8 @@ func (r resetRig) testNativeCursors(t *testing.T) {
 	_, err := r.log.Topic("orders").Cursor(k.group).RewindTo(t.Context(), client.Bound{})
 	require.NoError(t, err)
 	_ = r.requireRefused(t, r.log, k.group, "orders:2", codes.FailedPrecondition, text)
-	k.are(nil, k.commit(0, "", 0, 2)) // but the group may go on from there
+	k.are(nil, k.commit(0, "", 2)) // but the group may go on from there
+	k.are(kerr.TopicAuthorizationFailed, k.commit(0, "", 0))
 }
 
 func (r resetRig) testRefusals(t *testing.T) {
