@@ -80,8 +80,9 @@ func (w *world) fillWithSample(programs string) *sample {
 	s := &sampleWriter{sample: sample{dir: w.t.TempDir()}, programs: programs, w: w, c: w.startWithClient()}
 	s.writeBlobs()
 	s.writeTopics("early.")
-	s.ok(s.c.Topic("early.orders").Erase(w.ctx, 3))
-	s.ok(s.c.Topic("early.history").EraseKey(w.ctx, []byte("cy")))
+	ofNodes := filepath.Dir(w.Nodes[0].Path) // a current client cannot erase on a node of v0.5.0
+	w.viaProxy(ofNodes, "erase", "-yes", "-topic", "early.orders", "-offset", "3")
+	w.viaProxy(ofNodes, "erase", "-yes", "-topic", "early.history", "-record-key", "cy")
 	w.compact("early.newest")
 	s.writeTopics("late.")
 	s.ok(s.c.Topic("early.history").Key("dee").Delete(w.ctx, "")) // a tombstone in the log hides packed records

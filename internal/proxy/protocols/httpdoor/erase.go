@@ -62,6 +62,9 @@ func (erasureHandler) eraseRecords(ctx context.Context, x *exchange) error {
 	if err := x.backend.call(ctx, logv1.Topics_Erase_FullMethodName, req, &resp); err != nil {
 		return withCancelReason(ctx, err)
 	}
+	if err := offsets.CheckSearched(&resp); err != nil {
+		return err
+	}
 	if req.Key != nil {
 		// Only a read gives the response a Logd-Position that covers the tombstone. It finds no key, and must not fail the erasure.
 		_ = x.backend.call(ctx, logv1.Keys_Get_FullMethodName, &logv1.GetKeyRequest{Topic: x.topic, Key: req.GetKey(), Linearizable: true}, new(logv1.GetKeyResponse))
