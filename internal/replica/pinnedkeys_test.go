@@ -205,6 +205,7 @@ func TestPinnedJobsFollowAModelAcrossTheSwitch(t *testing.T) {
 				s.receive()
 				time.Sleep(time.Duration(random.IntN(700)) * time.Millisecond)
 			}
+			time.Sleep(startEnded) // a leader that was elected before the switch holds every start
 			s.pin()
 			var all []record.Offset
 			for key, offsets := range want {
