@@ -63,6 +63,16 @@ func (w *world) viaProxy(programs string, args ...string) string {
 	return string(out)
 }
 
+// refusalViaProxy runs the current logd against w.proxy, and returns its output. It must fail.
+func (w *world) refusalViaProxy(args ...string) string {
+	w.t.Helper()
+	cmd := exec.CommandContext(w.ctx, filepath.Join(bin, "logd"), args...)
+	cmd.Env = []string{"LOGD_ADDR=" + w.proxy.Addr}
+	out, err := cmd.CombinedOutput()
+	require.Error(w.t, err, "%v: %s", args, out)
+	return string(out)
+}
+
 // A proxy writes and serves every kind of state of a sample on a node of the other version. The backup program and the
 // mirror copy all of that state, and the node's data stays readable for both versions.
 func TestUpgradeLatestProgramsCarryEveryFeature(t *testing.T) {
@@ -156,7 +166,13 @@ func TestUpgradeLatestCommands(t *testing.T) {
 	inBothDirections(t, func(m mix) {
 		for prefix, programs := range map[string]string{"same.": m.programs, "other.": m.nodes} {
 			for _, step := range commandSteps(prefix) {
-				require.Regexp(m.t, step[1], m.viaProxy(programs, strings.Fields(step[0])...), "%s %s", programs, step[0])
+				args := strings.Fields(step[0])
+				if args[0] == "erase" && programs == bin && m.nodes != bin { // the last release's leader searches for no copies
+					require.Contains(m.t, m.refusalViaProxy(args...), "upgrade it, and repeat the call")
+					m.viaProxy(m.nodes, args...)
+					continue
+				}
+				require.Regexp(m.t, step[1], m.viaProxy(programs, args...), "%s %s", programs, step[0])
 			}
 			m.viaProxy(programs, "produce", "-topic", prefix+"mail", "third")
 			const stopAtThird = `read -r value; echo "$value"; [ "$value" != third ] || kill $PPID`
