@@ -89,7 +89,7 @@ func (e *exporter) describe(ctx context.Context, name string) (pinned uint64) {
 // It returns only the errors of show.
 func (e *exporter) showPinned(ctx context.Context, i int, end uint64) error {
 	if e.listErr != nil || e.next[i] >= end {
-		return nil
+		return nil //nolint:nilerr // Export reports listErr after the readable records
 	}
 	var partition *uint32
 	if len(e.partitions) > 1 {
@@ -120,7 +120,7 @@ func (e *exporter) showPinned(ctx context.Context, i int, end uint64) error {
 		}
 	}
 	e.next[i] = end
-	return nil
+	return nil //nolint:nilerr // as above
 }
 
 // jobList is the position in the jobs of one queue in one partition.

@@ -54,7 +54,7 @@ func NewCutChecker(s *Submitter) *CutChecker {
 // Check is catalog.Keys.CheckCuts, but first appends the tombstones again that other partitions need. Where that fails, the
 // check has a doubt instead.
 func (c *CutChecker) Check(ctx context.Context, base string, floors map[uint64]record.Position, until time.Time) (*entry.CutCheck, error) {
-	keys := c.submitter.cfg.Catalog.Keys
+	keys := &c.submitter.cfg.Catalog.Keys
 	check, err := keys.CheckCuts(ctx, base, floors, until)
 	if err != nil || check == nil {
 		return check, err
