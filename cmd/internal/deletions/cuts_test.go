@@ -126,4 +126,7 @@ func cutKeys(w *world, t *topic, detour func() bool) {
 	w.checkEachKey()
 	w.deleteWholeKey(t, keys[1])
 	w.checkEachKey()
+	w.produceKafka(added, withValue(keys[0])) // unlike a tombstone, a value is not appended again
+	w.deleteRecords(added, -1)
+	w.checkEachKey()
 }
