@@ -239,7 +239,9 @@ func TestSidecarsStartBeforeAndStopAfterThePrograms(t *testing.T) {
 		require.Equal(t, p.agent(t).Name, c.Name)
 		require.NotNil(t, c.RestartPolicy)
 		require.Equal(t, corev1.ContainerRestartPolicyAlways, *c.RestartPolicy)
-		require.Equal(t, config.DefaultProxy().Listener, p.load(t, c).proxy.Listener)
+		listener := config.DefaultProxy().Listener
+		listener.RequireHeader = "Logd-Client"
+		require.Equal(t, listener, p.load(t, c).proxy.Listener)
 		for _, app := range p.spec.Containers {
 			flags, _, err := programs.Check(app.Command)
 			require.NoError(t, err)

@@ -58,7 +58,9 @@ func TestSidecarsOutliveThePrograms(t *testing.T) {
 		require.Equal(t, "bridge", g.Networks[0].Mode, "tasks share a loopback")
 
 		_, proxy := jobTask{name, *jobs(t)[name].ID, g, sidecar}.load(t)
-		require.Equal(t, config.DefaultProxy().Listener, proxy.Listener, "the proxy listens at the clients' default address")
+		listener := config.DefaultProxy().Listener
+		listener.RequireHeader = "Logd-Client"
+		require.Equal(t, listener, proxy.Listener, "the proxy listens at the clients' default address")
 		require.Equal(t, []string{"logproxy", "wait", "-timeout", "5m"}, jobTask{Task: wait}.argv(t))
 		require.Equal(t, portOf(t, config.DefaultProxy().Admin.Address), portOf(t, proxy.Admin.Address), "the admin server has the default port of logproxy wait")
 		require.Empty(t, program.Env)
