@@ -92,8 +92,6 @@ func TestTheLargestTopicHoldsMost(t *testing.T) {
 		require.Equal(t, 3*time.Second, l.Stats().Packs.UnpackedAge.Round(time.Second))
 		time.Sleep(10 * time.Second)
 		require.Zero(t, l.Stats().Packs.Unpacked)
-		_, isPinned := l.Topics().Space.AgedHolder()
-		require.False(t, isPinned)
 		for _, want := range []string{"large", "oldest"} {
 			holder, _ := l.Topics().Space.Holder()
 			require.Equal(t, want, holder)

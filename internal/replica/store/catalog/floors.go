@@ -29,9 +29,6 @@ func (sp *Space) Extent(t Topic) (Extent, error) {
 	return Extent{Lowest: floor.offset, Bytes: bytes, Stored: stored, Held: stored}, err
 }
 
-// AgedHolder finds no topic, since no topic keeps the records of another on disk. It stays for programs that call it.
-func (sp *Space) AgedHolder() (Topic, bool) { return Topic{}, false }
-
 // Floors groups the topics that have records by their retention age, and returns the lowest floor of each group. The
 // result always includes the age 0, which stands for topics that follow the cluster's retention.
 func (c *Catalog) Floors() map[time.Duration]record.Position {
