@@ -457,7 +457,9 @@ type MirrorErasure struct {
 	// It has erased all records, with one range, and the topic was trimmed.
 	All bool `protobuf:"varint,4,opt,name=all,proto3" json:"all,omitempty"`
 	// Only in a CopyRequest: the name of the copy.
-	Topic         string `protobuf:"bytes,5,opt,name=topic,proto3" json:"topic,omitempty"`
+	Topic string `protobuf:"bytes,5,opt,name=topic,proto3" json:"topic,omitempty"`
+	// The erased keys of which a copy may have records that the source had dropped.
+	Keys          []*MirrorErasedKey `protobuf:"bytes,6,rep,name=keys,proto3" json:"keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -527,6 +529,74 @@ func (x *MirrorErasure) GetTopic() string {
 	return ""
 }
 
+func (x *MirrorErasure) GetKeys() []*MirrorErasedKey {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
+// MirrorErasedKey is a manifest.ErasedKey.
+type MirrorErasedKey struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	HashHigh      uint64                 `protobuf:"fixed64,1,opt,name=hash_high,json=hashHigh,proto3" json:"hash_high,omitempty"`
+	HashLow       uint64                 `protobuf:"fixed64,2,opt,name=hash_low,json=hashLow,proto3" json:"hash_low,omitempty"`
+	Before        uint64                 `protobuf:"varint,3,opt,name=before,proto3" json:"before,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MirrorErasedKey) Reset() {
+	*x = MirrorErasedKey{}
+	mi := &file_node_v1_mirror_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MirrorErasedKey) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MirrorErasedKey) ProtoMessage() {}
+
+func (x *MirrorErasedKey) ProtoReflect() protoreflect.Message {
+	mi := &file_node_v1_mirror_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MirrorErasedKey.ProtoReflect.Descriptor instead.
+func (*MirrorErasedKey) Descriptor() ([]byte, []int) {
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *MirrorErasedKey) GetHashHigh() uint64 {
+	if x != nil {
+		return x.HashHigh
+	}
+	return 0
+}
+
+func (x *MirrorErasedKey) GetHashLow() uint64 {
+	if x != nil {
+		return x.HashLow
+	}
+	return 0
+}
+
+func (x *MirrorErasedKey) GetBefore() uint64 {
+	if x != nil {
+		return x.Before
+	}
+	return 0
+}
+
 // MirrorErasures has the times of some erasures of a topic, as in machine.TopicErasures.
 type MirrorErasures struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -539,7 +609,7 @@ type MirrorErasures struct {
 
 func (x *MirrorErasures) Reset() {
 	*x = MirrorErasures{}
-	mi := &file_node_v1_mirror_proto_msgTypes[4]
+	mi := &file_node_v1_mirror_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -551,7 +621,7 @@ func (x *MirrorErasures) String() string {
 func (*MirrorErasures) ProtoMessage() {}
 
 func (x *MirrorErasures) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_mirror_proto_msgTypes[4]
+	mi := &file_node_v1_mirror_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -564,7 +634,7 @@ func (x *MirrorErasures) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorErasures.ProtoReflect.Descriptor instead.
 func (*MirrorErasures) Descriptor() ([]byte, []int) {
-	return file_node_v1_mirror_proto_rawDescGZIP(), []int{4}
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *MirrorErasures) GetLast() int64 {
@@ -601,7 +671,7 @@ type LastErasure struct {
 
 func (x *LastErasure) Reset() {
 	*x = LastErasure{}
-	mi := &file_node_v1_mirror_proto_msgTypes[5]
+	mi := &file_node_v1_mirror_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -613,7 +683,7 @@ func (x *LastErasure) String() string {
 func (*LastErasure) ProtoMessage() {}
 
 func (x *LastErasure) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_mirror_proto_msgTypes[5]
+	mi := &file_node_v1_mirror_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -626,7 +696,7 @@ func (x *LastErasure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LastErasure.ProtoReflect.Descriptor instead.
 func (*LastErasure) Descriptor() ([]byte, []int) {
-	return file_node_v1_mirror_proto_rawDescGZIP(), []int{5}
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *LastErasure) GetUnixNano() int64 {
@@ -661,7 +731,7 @@ type MirrorLink struct {
 
 func (x *MirrorLink) Reset() {
 	*x = MirrorLink{}
-	mi := &file_node_v1_mirror_proto_msgTypes[6]
+	mi := &file_node_v1_mirror_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -673,7 +743,7 @@ func (x *MirrorLink) String() string {
 func (*MirrorLink) ProtoMessage() {}
 
 func (x *MirrorLink) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_mirror_proto_msgTypes[6]
+	mi := &file_node_v1_mirror_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -686,7 +756,7 @@ func (x *MirrorLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorLink.ProtoReflect.Descriptor instead.
 func (*MirrorLink) Descriptor() ([]byte, []int) {
-	return file_node_v1_mirror_proto_rawDescGZIP(), []int{6}
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *MirrorLink) GetPeer() string {
@@ -799,6 +869,8 @@ type MirrorTopic struct {
 	RefusedOffset uint64 `protobuf:"varint,47,opt,name=refused_offset,json=refusedOffset,proto3" json:"refused_offset,omitempty"`
 	// As in OffsetsResponse. No batch covers these offsets, and a stream announces the topic when it passes them. It needs format 6.
 	Gaps []uint64 `protobuf:"varint,60,rep,packed,name=gaps,proto3" json:"gaps,omitempty"`
+	// As in BackupTopic.
+	AgeRaises []byte `protobuf:"bytes,61,opt,name=age_raises,json=ageRaises,proto3" json:"age_raises,omitempty"`
 	// Protocol 5 has these in place of settings. Nodes send both, and only package apiconf needs to know.
 	RetainNanos        int64  `protobuf:"varint,5,opt,name=retain_nanos,json=retainNanos,proto3" json:"retain_nanos,omitempty"`
 	RetainBytes        int64  `protobuf:"varint,13,opt,name=retain_bytes,json=retainBytes,proto3" json:"retain_bytes,omitempty"`
@@ -815,7 +887,7 @@ type MirrorTopic struct {
 
 func (x *MirrorTopic) Reset() {
 	*x = MirrorTopic{}
-	mi := &file_node_v1_mirror_proto_msgTypes[7]
+	mi := &file_node_v1_mirror_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -827,7 +899,7 @@ func (x *MirrorTopic) String() string {
 func (*MirrorTopic) ProtoMessage() {}
 
 func (x *MirrorTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_mirror_proto_msgTypes[7]
+	mi := &file_node_v1_mirror_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -840,7 +912,7 @@ func (x *MirrorTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorTopic.ProtoReflect.Descriptor instead.
 func (*MirrorTopic) Descriptor() ([]byte, []int) {
-	return file_node_v1_mirror_proto_rawDescGZIP(), []int{7}
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *MirrorTopic) GetName() string {
@@ -1060,6 +1132,13 @@ func (x *MirrorTopic) GetGaps() []uint64 {
 	return nil
 }
 
+func (x *MirrorTopic) GetAgeRaises() []byte {
+	if x != nil {
+		return x.AgeRaises
+	}
+	return nil
+}
+
 func (x *MirrorTopic) GetRetainNanos() int64 {
 	if x != nil {
 		return x.RetainNanos
@@ -1147,7 +1226,7 @@ type MirrorCompaction struct {
 
 func (x *MirrorCompaction) Reset() {
 	*x = MirrorCompaction{}
-	mi := &file_node_v1_mirror_proto_msgTypes[8]
+	mi := &file_node_v1_mirror_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1159,7 +1238,7 @@ func (x *MirrorCompaction) String() string {
 func (*MirrorCompaction) ProtoMessage() {}
 
 func (x *MirrorCompaction) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_mirror_proto_msgTypes[8]
+	mi := &file_node_v1_mirror_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1172,7 +1251,7 @@ func (x *MirrorCompaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorCompaction.ProtoReflect.Descriptor instead.
 func (*MirrorCompaction) Descriptor() ([]byte, []int) {
-	return file_node_v1_mirror_proto_rawDescGZIP(), []int{8}
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *MirrorCompaction) GetClean() uint64 {
@@ -1267,7 +1346,7 @@ type MirrorOrigin struct {
 
 func (x *MirrorOrigin) Reset() {
 	*x = MirrorOrigin{}
-	mi := &file_node_v1_mirror_proto_msgTypes[9]
+	mi := &file_node_v1_mirror_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1279,7 +1358,7 @@ func (x *MirrorOrigin) String() string {
 func (*MirrorOrigin) ProtoMessage() {}
 
 func (x *MirrorOrigin) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_mirror_proto_msgTypes[9]
+	mi := &file_node_v1_mirror_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1292,7 +1371,7 @@ func (x *MirrorOrigin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorOrigin.ProtoReflect.Descriptor instead.
 func (*MirrorOrigin) Descriptor() ([]byte, []int) {
-	return file_node_v1_mirror_proto_rawDescGZIP(), []int{9}
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *MirrorOrigin) GetClusterId() string {
@@ -1463,7 +1542,7 @@ type ReadRequest struct {
 
 func (x *ReadRequest) Reset() {
 	*x = ReadRequest{}
-	mi := &file_node_v1_mirror_proto_msgTypes[10]
+	mi := &file_node_v1_mirror_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1475,7 +1554,7 @@ func (x *ReadRequest) String() string {
 func (*ReadRequest) ProtoMessage() {}
 
 func (x *ReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_mirror_proto_msgTypes[10]
+	mi := &file_node_v1_mirror_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1488,7 +1567,7 @@ func (x *ReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRequest.ProtoReflect.Descriptor instead.
 func (*ReadRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_mirror_proto_rawDescGZIP(), []int{10}
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ReadRequest) GetClusterId() string {
@@ -1574,7 +1653,7 @@ type ReadResponse struct {
 
 func (x *ReadResponse) Reset() {
 	*x = ReadResponse{}
-	mi := &file_node_v1_mirror_proto_msgTypes[11]
+	mi := &file_node_v1_mirror_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1586,7 +1665,7 @@ func (x *ReadResponse) String() string {
 func (*ReadResponse) ProtoMessage() {}
 
 func (x *ReadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_mirror_proto_msgTypes[11]
+	mi := &file_node_v1_mirror_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1599,7 +1678,7 @@ func (x *ReadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadResponse.ProtoReflect.Descriptor instead.
 func (*ReadResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_mirror_proto_rawDescGZIP(), []int{11}
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ReadResponse) GetTopics() []*MirrorTopic {
@@ -1646,7 +1725,7 @@ type MirrorBatch struct {
 
 func (x *MirrorBatch) Reset() {
 	*x = MirrorBatch{}
-	mi := &file_node_v1_mirror_proto_msgTypes[12]
+	mi := &file_node_v1_mirror_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1658,7 +1737,7 @@ func (x *MirrorBatch) String() string {
 func (*MirrorBatch) ProtoMessage() {}
 
 func (x *MirrorBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_mirror_proto_msgTypes[12]
+	mi := &file_node_v1_mirror_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1671,7 +1750,7 @@ func (x *MirrorBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorBatch.ProtoReflect.Descriptor instead.
 func (*MirrorBatch) Descriptor() ([]byte, []int) {
-	return file_node_v1_mirror_proto_rawDescGZIP(), []int{12}
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *MirrorBatch) GetTopic() string {
@@ -1773,7 +1852,7 @@ type CopyRequest struct {
 
 func (x *CopyRequest) Reset() {
 	*x = CopyRequest{}
-	mi := &file_node_v1_mirror_proto_msgTypes[13]
+	mi := &file_node_v1_mirror_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1785,7 +1864,7 @@ func (x *CopyRequest) String() string {
 func (*CopyRequest) ProtoMessage() {}
 
 func (x *CopyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_mirror_proto_msgTypes[13]
+	mi := &file_node_v1_mirror_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1798,7 +1877,7 @@ func (x *CopyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyRequest.ProtoReflect.Descriptor instead.
 func (*CopyRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_mirror_proto_rawDescGZIP(), []int{13}
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *CopyRequest) GetSource() string {
@@ -1837,7 +1916,7 @@ type CopyResponse struct {
 
 func (x *CopyResponse) Reset() {
 	*x = CopyResponse{}
-	mi := &file_node_v1_mirror_proto_msgTypes[14]
+	mi := &file_node_v1_mirror_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1849,7 +1928,7 @@ func (x *CopyResponse) String() string {
 func (*CopyResponse) ProtoMessage() {}
 
 func (x *CopyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_mirror_proto_msgTypes[14]
+	mi := &file_node_v1_mirror_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1862,7 +1941,7 @@ func (x *CopyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyResponse.ProtoReflect.Descriptor instead.
 func (*CopyResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_mirror_proto_rawDescGZIP(), []int{14}
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{15}
 }
 
 type MirrorChangeRequest struct {
@@ -1877,7 +1956,7 @@ type MirrorChangeRequest struct {
 
 func (x *MirrorChangeRequest) Reset() {
 	*x = MirrorChangeRequest{}
-	mi := &file_node_v1_mirror_proto_msgTypes[15]
+	mi := &file_node_v1_mirror_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1889,7 +1968,7 @@ func (x *MirrorChangeRequest) String() string {
 func (*MirrorChangeRequest) ProtoMessage() {}
 
 func (x *MirrorChangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_mirror_proto_msgTypes[15]
+	mi := &file_node_v1_mirror_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1902,7 +1981,7 @@ func (x *MirrorChangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorChangeRequest.ProtoReflect.Descriptor instead.
 func (*MirrorChangeRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_mirror_proto_rawDescGZIP(), []int{15}
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *MirrorChangeRequest) GetClusterId() string {
@@ -1930,7 +2009,7 @@ type MirrorChangeResponse struct {
 
 func (x *MirrorChangeResponse) Reset() {
 	*x = MirrorChangeResponse{}
-	mi := &file_node_v1_mirror_proto_msgTypes[16]
+	mi := &file_node_v1_mirror_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1942,7 +2021,7 @@ func (x *MirrorChangeResponse) String() string {
 func (*MirrorChangeResponse) ProtoMessage() {}
 
 func (x *MirrorChangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_mirror_proto_msgTypes[16]
+	mi := &file_node_v1_mirror_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1955,7 +2034,7 @@ func (x *MirrorChangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorChangeResponse.ProtoReflect.Descriptor instead.
 func (*MirrorChangeResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_mirror_proto_rawDescGZIP(), []int{16}
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *MirrorChangeResponse) GetRefusal() string {
@@ -1975,7 +2054,7 @@ type StartTopicRequest struct {
 
 func (x *StartTopicRequest) Reset() {
 	*x = StartTopicRequest{}
-	mi := &file_node_v1_mirror_proto_msgTypes[17]
+	mi := &file_node_v1_mirror_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1987,7 +2066,7 @@ func (x *StartTopicRequest) String() string {
 func (*StartTopicRequest) ProtoMessage() {}
 
 func (x *StartTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_mirror_proto_msgTypes[17]
+	mi := &file_node_v1_mirror_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2000,7 +2079,7 @@ func (x *StartTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartTopicRequest.ProtoReflect.Descriptor instead.
 func (*StartTopicRequest) Descriptor() ([]byte, []int) {
-	return file_node_v1_mirror_proto_rawDescGZIP(), []int{17}
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *StartTopicRequest) GetTopic() string {
@@ -2025,7 +2104,7 @@ type StartTopicResponse struct {
 
 func (x *StartTopicResponse) Reset() {
 	*x = StartTopicResponse{}
-	mi := &file_node_v1_mirror_proto_msgTypes[18]
+	mi := &file_node_v1_mirror_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2037,7 +2116,7 @@ func (x *StartTopicResponse) String() string {
 func (*StartTopicResponse) ProtoMessage() {}
 
 func (x *StartTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_mirror_proto_msgTypes[18]
+	mi := &file_node_v1_mirror_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2050,7 +2129,7 @@ func (x *StartTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartTopicResponse.ProtoReflect.Descriptor instead.
 func (*StartTopicResponse) Descriptor() ([]byte, []int) {
-	return file_node_v1_mirror_proto_rawDescGZIP(), []int{18}
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{19}
 }
 
 // AwaitedTransaction is a transaction that is open in a copy.
@@ -2065,7 +2144,7 @@ type AwaitedTransaction struct {
 
 func (x *AwaitedTransaction) Reset() {
 	*x = AwaitedTransaction{}
-	mi := &file_node_v1_mirror_proto_msgTypes[19]
+	mi := &file_node_v1_mirror_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2077,7 +2156,7 @@ func (x *AwaitedTransaction) String() string {
 func (*AwaitedTransaction) ProtoMessage() {}
 
 func (x *AwaitedTransaction) ProtoReflect() protoreflect.Message {
-	mi := &file_node_v1_mirror_proto_msgTypes[19]
+	mi := &file_node_v1_mirror_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2090,7 +2169,7 @@ func (x *AwaitedTransaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwaitedTransaction.ProtoReflect.Descriptor instead.
 func (*AwaitedTransaction) Descriptor() ([]byte, []int) {
-	return file_node_v1_mirror_proto_rawDescGZIP(), []int{19}
+	return file_node_v1_mirror_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *AwaitedTransaction) GetTopicId() uint64 {
@@ -2154,13 +2233,18 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\apartial\x18\t \x01(\bR\apartial\x127\n" +
 	"\flast_erasure\x18\n" +
 	" \x01(\v2\x14.node.v1.LastErasureR\vlastErasure\x122\n" +
-	"\berasures\x18\x0e \x03(\v2\x16.node.v1.MirrorErasureR\berasures\"~\n" +
+	"\berasures\x18\x0e \x03(\v2\x16.node.v1.MirrorErasureR\berasures\"\xac\x01\n" +
 	"\rMirrorErasure\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x12\n" +
 	"\x04time\x18\x02 \x01(\x03R\x04time\x12\x16\n" +
 	"\x06ranges\x18\x03 \x03(\x04R\x06ranges\x12\x10\n" +
 	"\x03all\x18\x04 \x01(\bR\x03all\x12\x14\n" +
-	"\x05topic\x18\x05 \x01(\tR\x05topic\"d\n" +
+	"\x05topic\x18\x05 \x01(\tR\x05topic\x12,\n" +
+	"\x04keys\x18\x06 \x03(\v2\x18.node.v1.MirrorErasedKeyR\x04keys\"a\n" +
+	"\x0fMirrorErasedKey\x12\x1b\n" +
+	"\thash_high\x18\x01 \x01(\x06R\bhashHigh\x12\x19\n" +
+	"\bhash_low\x18\x02 \x01(\x06R\ahashLow\x12\x16\n" +
+	"\x06before\x18\x03 \x01(\x04R\x06before\"d\n" +
 	"\x0eMirrorErasures\x12\x12\n" +
 	"\x04last\x18\x01 \x01(\x03R\x04last\x12\x1c\n" +
 	"\tforgotten\x18\x02 \x01(\x03R\tforgotten\x12 \n" +
@@ -2178,7 +2262,7 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\aversion\x18\x05 \x01(\x04R\aversion\x12\x18\n" +
 	"\areached\x18\x06 \x01(\x04R\areached\x12\x14\n" +
 	"\x05exact\x18\a \x01(\bR\x05exact\x12\x18\n" +
-	"\arestore\x18\b \x01(\bR\arestore\"\xfc\f\n" +
+	"\arestore\x18\b \x01(\bR\arestore\"\x9b\r\n" +
 	"\vMirrorTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x16\n" +
@@ -2213,7 +2297,9 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\berasures\x18- \x01(\v2\x17.node.v1.MirrorErasuresR\berasures\x12#\n" +
 	"\rrefused_bytes\x18. \x01(\rR\frefusedBytes\x12%\n" +
 	"\x0erefused_offset\x18/ \x01(\x04R\rrefusedOffset\x12\x12\n" +
-	"\x04gaps\x18< \x03(\x04R\x04gaps\x12!\n" +
+	"\x04gaps\x18< \x03(\x04R\x04gaps\x12\x1d\n" +
+	"\n" +
+	"age_raises\x18= \x01(\fR\tageRaises\x12!\n" +
 	"\fretain_nanos\x18\x05 \x01(\x03R\vretainNanos\x12!\n" +
 	"\fretain_bytes\x18\r \x01(\x03R\vretainBytes\x12'\n" +
 	"\x0fkeep_unfinished\x18\x0e \x01(\bR\x0ekeepUnfinished\x12\x12\n" +
@@ -2365,7 +2451,7 @@ func file_node_v1_mirror_proto_rawDescGZIP() []byte {
 }
 
 var file_node_v1_mirror_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_node_v1_mirror_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
+var file_node_v1_mirror_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
 var file_node_v1_mirror_proto_goTypes = []any{
 	(QueueDetail)(0),             // 0: node.v1.QueueDetail
 	(GapRule)(0),                 // 1: node.v1.GapRule
@@ -2373,86 +2459,88 @@ var file_node_v1_mirror_proto_goTypes = []any{
 	(*MirrorQueue)(nil),          // 3: node.v1.MirrorQueue
 	(*Description)(nil),          // 4: node.v1.Description
 	(*MirrorErasure)(nil),        // 5: node.v1.MirrorErasure
-	(*MirrorErasures)(nil),       // 6: node.v1.MirrorErasures
-	(*LastErasure)(nil),          // 7: node.v1.LastErasure
-	(*MirrorLink)(nil),           // 8: node.v1.MirrorLink
-	(*MirrorTopic)(nil),          // 9: node.v1.MirrorTopic
-	(*MirrorCompaction)(nil),     // 10: node.v1.MirrorCompaction
-	(*MirrorOrigin)(nil),         // 11: node.v1.MirrorOrigin
-	(*ReadRequest)(nil),          // 12: node.v1.ReadRequest
-	(*ReadResponse)(nil),         // 13: node.v1.ReadResponse
-	(*MirrorBatch)(nil),          // 14: node.v1.MirrorBatch
-	(*CopyRequest)(nil),          // 15: node.v1.CopyRequest
-	(*CopyResponse)(nil),         // 16: node.v1.CopyResponse
-	(*MirrorChangeRequest)(nil),  // 17: node.v1.MirrorChangeRequest
-	(*MirrorChangeResponse)(nil), // 18: node.v1.MirrorChangeResponse
-	(*StartTopicRequest)(nil),    // 19: node.v1.StartTopicRequest
-	(*StartTopicResponse)(nil),   // 20: node.v1.StartTopicResponse
-	(*AwaitedTransaction)(nil),   // 21: node.v1.AwaitedTransaction
-	nil,                          // 22: node.v1.DescribeRequest.CopiedEntry
-	nil,                          // 23: node.v1.DescribeRequest.DatedEntry
-	nil,                          // 24: node.v1.DescribeRequest.ErasedEntry
-	nil,                          // 25: node.v1.MirrorQueue.SumsEntry
-	nil,                          // 26: node.v1.MirrorTopic.CursorCleansEntry
-	nil,                          // 27: node.v1.MirrorTopic.CursorCommitsEntry
-	nil,                          // 28: node.v1.ReadRequest.OffsetsEntry
-	nil,                          // 29: node.v1.ReadRequest.GapsEntry
-	nil,                          // 30: node.v1.ReadRequest.CleansEntry
-	nil,                          // 31: node.v1.CopyRequest.CleansEntry
-	(*OpenTransaction)(nil),      // 32: node.v1.OpenTransaction
-	(*TopicSettings)(nil),        // 33: node.v1.TopicSettings
+	(*MirrorErasedKey)(nil),      // 6: node.v1.MirrorErasedKey
+	(*MirrorErasures)(nil),       // 7: node.v1.MirrorErasures
+	(*LastErasure)(nil),          // 8: node.v1.LastErasure
+	(*MirrorLink)(nil),           // 9: node.v1.MirrorLink
+	(*MirrorTopic)(nil),          // 10: node.v1.MirrorTopic
+	(*MirrorCompaction)(nil),     // 11: node.v1.MirrorCompaction
+	(*MirrorOrigin)(nil),         // 12: node.v1.MirrorOrigin
+	(*ReadRequest)(nil),          // 13: node.v1.ReadRequest
+	(*ReadResponse)(nil),         // 14: node.v1.ReadResponse
+	(*MirrorBatch)(nil),          // 15: node.v1.MirrorBatch
+	(*CopyRequest)(nil),          // 16: node.v1.CopyRequest
+	(*CopyResponse)(nil),         // 17: node.v1.CopyResponse
+	(*MirrorChangeRequest)(nil),  // 18: node.v1.MirrorChangeRequest
+	(*MirrorChangeResponse)(nil), // 19: node.v1.MirrorChangeResponse
+	(*StartTopicRequest)(nil),    // 20: node.v1.StartTopicRequest
+	(*StartTopicResponse)(nil),   // 21: node.v1.StartTopicResponse
+	(*AwaitedTransaction)(nil),   // 22: node.v1.AwaitedTransaction
+	nil,                          // 23: node.v1.DescribeRequest.CopiedEntry
+	nil,                          // 24: node.v1.DescribeRequest.DatedEntry
+	nil,                          // 25: node.v1.DescribeRequest.ErasedEntry
+	nil,                          // 26: node.v1.MirrorQueue.SumsEntry
+	nil,                          // 27: node.v1.MirrorTopic.CursorCleansEntry
+	nil,                          // 28: node.v1.MirrorTopic.CursorCommitsEntry
+	nil,                          // 29: node.v1.ReadRequest.OffsetsEntry
+	nil,                          // 30: node.v1.ReadRequest.GapsEntry
+	nil,                          // 31: node.v1.ReadRequest.CleansEntry
+	nil,                          // 32: node.v1.CopyRequest.CleansEntry
+	(*OpenTransaction)(nil),      // 33: node.v1.OpenTransaction
+	(*TopicSettings)(nil),        // 34: node.v1.TopicSettings
 }
 var file_node_v1_mirror_proto_depIdxs = []int32{
-	22, // 0: node.v1.DescribeRequest.copied:type_name -> node.v1.DescribeRequest.CopiedEntry
-	23, // 1: node.v1.DescribeRequest.dated:type_name -> node.v1.DescribeRequest.DatedEntry
+	23, // 0: node.v1.DescribeRequest.copied:type_name -> node.v1.DescribeRequest.CopiedEntry
+	24, // 1: node.v1.DescribeRequest.dated:type_name -> node.v1.DescribeRequest.DatedEntry
 	0,  // 2: node.v1.DescribeRequest.queue_detail:type_name -> node.v1.QueueDetail
 	3,  // 3: node.v1.DescribeRequest.held:type_name -> node.v1.MirrorQueue
-	24, // 4: node.v1.DescribeRequest.erased:type_name -> node.v1.DescribeRequest.ErasedEntry
-	25, // 5: node.v1.MirrorQueue.sums:type_name -> node.v1.MirrorQueue.SumsEntry
-	8,  // 6: node.v1.Description.links:type_name -> node.v1.MirrorLink
-	9,  // 7: node.v1.Description.topics:type_name -> node.v1.MirrorTopic
-	7,  // 8: node.v1.Description.last_erasure:type_name -> node.v1.LastErasure
+	25, // 4: node.v1.DescribeRequest.erased:type_name -> node.v1.DescribeRequest.ErasedEntry
+	26, // 5: node.v1.MirrorQueue.sums:type_name -> node.v1.MirrorQueue.SumsEntry
+	9,  // 6: node.v1.Description.links:type_name -> node.v1.MirrorLink
+	10, // 7: node.v1.Description.topics:type_name -> node.v1.MirrorTopic
+	8,  // 8: node.v1.Description.last_erasure:type_name -> node.v1.LastErasure
 	5,  // 9: node.v1.Description.erasures:type_name -> node.v1.MirrorErasure
-	11, // 10: node.v1.MirrorTopic.origin:type_name -> node.v1.MirrorOrigin
-	3,  // 11: node.v1.MirrorTopic.queues:type_name -> node.v1.MirrorQueue
-	10, // 12: node.v1.MirrorTopic.compaction:type_name -> node.v1.MirrorCompaction
-	26, // 13: node.v1.MirrorTopic.cursor_cleans:type_name -> node.v1.MirrorTopic.CursorCleansEntry
-	27, // 14: node.v1.MirrorTopic.cursor_commits:type_name -> node.v1.MirrorTopic.CursorCommitsEntry
-	32, // 15: node.v1.MirrorTopic.open:type_name -> node.v1.OpenTransaction
-	33, // 16: node.v1.MirrorTopic.settings:type_name -> node.v1.TopicSettings
-	6,  // 17: node.v1.MirrorTopic.erasures:type_name -> node.v1.MirrorErasures
-	33, // 18: node.v1.MirrorOrigin.settings:type_name -> node.v1.TopicSettings
-	28, // 19: node.v1.ReadRequest.offsets:type_name -> node.v1.ReadRequest.OffsetsEntry
-	29, // 20: node.v1.ReadRequest.gaps:type_name -> node.v1.ReadRequest.GapsEntry
-	30, // 21: node.v1.ReadRequest.cleans:type_name -> node.v1.ReadRequest.CleansEntry
-	21, // 22: node.v1.ReadRequest.awaited:type_name -> node.v1.AwaitedTransaction
-	9,  // 23: node.v1.ReadResponse.topics:type_name -> node.v1.MirrorTopic
-	14, // 24: node.v1.ReadResponse.batches:type_name -> node.v1.MirrorBatch
-	32, // 25: node.v1.MirrorBatch.transaction:type_name -> node.v1.OpenTransaction
-	14, // 26: node.v1.CopyRequest.batches:type_name -> node.v1.MirrorBatch
-	31, // 27: node.v1.CopyRequest.cleans:type_name -> node.v1.CopyRequest.CleansEntry
-	5,  // 28: node.v1.CopyRequest.erasures:type_name -> node.v1.MirrorErasure
-	32, // 29: node.v1.AwaitedTransaction.transaction:type_name -> node.v1.OpenTransaction
-	1,  // 30: node.v1.ReadRequest.GapsEntry.value:type_name -> node.v1.GapRule
-	2,  // 31: node.v1.Mirror.DescribePages:input_type -> node.v1.DescribeRequest
-	12, // 32: node.v1.Mirror.ReadPages:input_type -> node.v1.ReadRequest
-	15, // 33: node.v1.Mirror.Copy:input_type -> node.v1.CopyRequest
-	17, // 34: node.v1.Mirror.ChangeLink:input_type -> node.v1.MirrorChangeRequest
-	17, // 35: node.v1.Mirror.ChangeCopies:input_type -> node.v1.MirrorChangeRequest
-	19, // 36: node.v1.Mirror.StartTopic:input_type -> node.v1.StartTopicRequest
-	2,  // 37: node.v1.Mirror.Describe:input_type -> node.v1.DescribeRequest
-	4,  // 38: node.v1.Mirror.DescribePages:output_type -> node.v1.Description
-	13, // 39: node.v1.Mirror.ReadPages:output_type -> node.v1.ReadResponse
-	16, // 40: node.v1.Mirror.Copy:output_type -> node.v1.CopyResponse
-	18, // 41: node.v1.Mirror.ChangeLink:output_type -> node.v1.MirrorChangeResponse
-	18, // 42: node.v1.Mirror.ChangeCopies:output_type -> node.v1.MirrorChangeResponse
-	20, // 43: node.v1.Mirror.StartTopic:output_type -> node.v1.StartTopicResponse
-	4,  // 44: node.v1.Mirror.Describe:output_type -> node.v1.Description
-	38, // [38:45] is the sub-list for method output_type
-	31, // [31:38] is the sub-list for method input_type
-	31, // [31:31] is the sub-list for extension type_name
-	31, // [31:31] is the sub-list for extension extendee
-	0,  // [0:31] is the sub-list for field type_name
+	6,  // 10: node.v1.MirrorErasure.keys:type_name -> node.v1.MirrorErasedKey
+	12, // 11: node.v1.MirrorTopic.origin:type_name -> node.v1.MirrorOrigin
+	3,  // 12: node.v1.MirrorTopic.queues:type_name -> node.v1.MirrorQueue
+	11, // 13: node.v1.MirrorTopic.compaction:type_name -> node.v1.MirrorCompaction
+	27, // 14: node.v1.MirrorTopic.cursor_cleans:type_name -> node.v1.MirrorTopic.CursorCleansEntry
+	28, // 15: node.v1.MirrorTopic.cursor_commits:type_name -> node.v1.MirrorTopic.CursorCommitsEntry
+	33, // 16: node.v1.MirrorTopic.open:type_name -> node.v1.OpenTransaction
+	34, // 17: node.v1.MirrorTopic.settings:type_name -> node.v1.TopicSettings
+	7,  // 18: node.v1.MirrorTopic.erasures:type_name -> node.v1.MirrorErasures
+	34, // 19: node.v1.MirrorOrigin.settings:type_name -> node.v1.TopicSettings
+	29, // 20: node.v1.ReadRequest.offsets:type_name -> node.v1.ReadRequest.OffsetsEntry
+	30, // 21: node.v1.ReadRequest.gaps:type_name -> node.v1.ReadRequest.GapsEntry
+	31, // 22: node.v1.ReadRequest.cleans:type_name -> node.v1.ReadRequest.CleansEntry
+	22, // 23: node.v1.ReadRequest.awaited:type_name -> node.v1.AwaitedTransaction
+	10, // 24: node.v1.ReadResponse.topics:type_name -> node.v1.MirrorTopic
+	15, // 25: node.v1.ReadResponse.batches:type_name -> node.v1.MirrorBatch
+	33, // 26: node.v1.MirrorBatch.transaction:type_name -> node.v1.OpenTransaction
+	15, // 27: node.v1.CopyRequest.batches:type_name -> node.v1.MirrorBatch
+	32, // 28: node.v1.CopyRequest.cleans:type_name -> node.v1.CopyRequest.CleansEntry
+	5,  // 29: node.v1.CopyRequest.erasures:type_name -> node.v1.MirrorErasure
+	33, // 30: node.v1.AwaitedTransaction.transaction:type_name -> node.v1.OpenTransaction
+	1,  // 31: node.v1.ReadRequest.GapsEntry.value:type_name -> node.v1.GapRule
+	2,  // 32: node.v1.Mirror.DescribePages:input_type -> node.v1.DescribeRequest
+	13, // 33: node.v1.Mirror.ReadPages:input_type -> node.v1.ReadRequest
+	16, // 34: node.v1.Mirror.Copy:input_type -> node.v1.CopyRequest
+	18, // 35: node.v1.Mirror.ChangeLink:input_type -> node.v1.MirrorChangeRequest
+	18, // 36: node.v1.Mirror.ChangeCopies:input_type -> node.v1.MirrorChangeRequest
+	20, // 37: node.v1.Mirror.StartTopic:input_type -> node.v1.StartTopicRequest
+	2,  // 38: node.v1.Mirror.Describe:input_type -> node.v1.DescribeRequest
+	4,  // 39: node.v1.Mirror.DescribePages:output_type -> node.v1.Description
+	14, // 40: node.v1.Mirror.ReadPages:output_type -> node.v1.ReadResponse
+	17, // 41: node.v1.Mirror.Copy:output_type -> node.v1.CopyResponse
+	19, // 42: node.v1.Mirror.ChangeLink:output_type -> node.v1.MirrorChangeResponse
+	19, // 43: node.v1.Mirror.ChangeCopies:output_type -> node.v1.MirrorChangeResponse
+	21, // 44: node.v1.Mirror.StartTopic:output_type -> node.v1.StartTopicResponse
+	4,  // 45: node.v1.Mirror.Describe:output_type -> node.v1.Description
+	39, // [39:46] is the sub-list for method output_type
+	32, // [32:39] is the sub-list for method input_type
+	32, // [32:32] is the sub-list for extension type_name
+	32, // [32:32] is the sub-list for extension extendee
+	0,  // [0:32] is the sub-list for field type_name
 }
 
 func init() { file_node_v1_mirror_proto_init() }
@@ -2461,14 +2549,14 @@ func file_node_v1_mirror_proto_init() {
 		return
 	}
 	file_node_v1_node_proto_init()
-	file_node_v1_mirror_proto_msgTypes[7].OneofWrappers = []any{}
+	file_node_v1_mirror_proto_msgTypes[8].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_node_v1_mirror_proto_rawDesc), len(file_node_v1_mirror_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   30,
+			NumMessages:   31,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -1974,6 +1974,8 @@ type BackupTopic struct {
 	Settings *TopicSettings     `protobuf:"bytes,27,opt,name=settings,proto3" json:"settings,omitempty"`
 	// As in OffsetsResponse. No batch covers these offsets. It needs export_version 6.
 	Gaps []uint64 `protobuf:"varint,60,rep,packed,name=gaps,proto3" json:"gaps,omitempty"`
+	// The last raises of the partition's age, as an encoded entry.AgeRaises. It needs export_version 6.
+	AgeRaises []byte `protobuf:"bytes,61,opt,name=age_raises,json=ageRaises,proto3" json:"age_raises,omitempty"`
 	// Protocol 5 has these in place of settings. Nodes send both, and only package apiconf needs to know.
 	RetainNanos        int64  `protobuf:"varint,5,opt,name=retain_nanos,json=retainNanos,proto3" json:"retain_nanos,omitempty"`
 	RetainBytes        int64  `protobuf:"varint,6,opt,name=retain_bytes,json=retainBytes,proto3" json:"retain_bytes,omitempty"`
@@ -2154,6 +2156,13 @@ func (x *BackupTopic) GetSettings() *TopicSettings {
 func (x *BackupTopic) GetGaps() []uint64 {
 	if x != nil {
 		return x.Gaps
+	}
+	return nil
+}
+
+func (x *BackupTopic) GetAgeRaises() []byte {
+	if x != nil {
+		return x.AgeRaises
 	}
 	return nil
 }
@@ -5449,7 +5458,7 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"partitions\x18\a \x01(\rR\n" +
 	"partitions\x120\n" +
 	"\x14compaction_lag_nanos\x18\b \x01(\x03R\x12compactionLagNanos\x12 \n" +
-	"\vcompression\x18\t \x01(\rR\vcompression\"\xda\a\n" +
+	"\vcompression\x18\t \x01(\rR\vcompression\"\xf9\a\n" +
 	"\vBackupTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x14\n" +
@@ -5471,7 +5480,9 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\x10has_transactions\x18\x18 \x01(\bR\x0fhasTransactions\x12,\n" +
 	"\x04open\x18\x19 \x03(\v2\x18.node.v1.OpenTransactionR\x04open\x122\n" +
 	"\bsettings\x18\x1b \x01(\v2\x16.node.v1.TopicSettingsR\bsettings\x12\x12\n" +
-	"\x04gaps\x18< \x03(\x04R\x04gaps\x12!\n" +
+	"\x04gaps\x18< \x03(\x04R\x04gaps\x12\x1d\n" +
+	"\n" +
+	"age_raises\x18= \x01(\fR\tageRaises\x12!\n" +
 	"\fretain_nanos\x18\x05 \x01(\x03R\vretainNanos\x12!\n" +
 	"\fretain_bytes\x18\x06 \x01(\x03R\vretainBytes\x12'\n" +
 	"\x0fkeep_unfinished\x18\a \x01(\bR\x0ekeepUnfinished\x12\x12\n" +
