@@ -274,7 +274,10 @@ type NewJob struct {
 	ExpectedOffset *uint64 `protobuf:"varint,8,opt,name=expected_offset,json=expectedOffset,proto3,oneof" json:"expected_offset,omitempty"`
 	// Append a tombstone for the record's key, in place of a job. It keeps the record's timestamp
 	// and headers.
-	Delete        bool `protobuf:"varint,9,opt,name=delete,proto3" json:"delete,omitempty"`
+	Delete bool `protobuf:"varint,9,opt,name=delete,proto3" json:"delete,omitempty"`
+	// The job is a write to its record's key, as in Keys.Append. A missing topic gets KEYS_DISABLED,
+	// and is not created.
+	ByKey         bool `protobuf:"varint,10,opt,name=by_key,json=byKey,proto3" json:"by_key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -381,6 +384,13 @@ func (x *NewJob) GetExpectedOffset() uint64 {
 func (x *NewJob) GetDelete() bool {
 	if x != nil {
 		return x.Delete
+	}
+	return false
+}
+
+func (x *NewJob) GetByKey() bool {
+	if x != nil {
+		return x.ByKey
 	}
 	return false
 }
@@ -1678,7 +1688,7 @@ const file_log_v1_jobs_proto_rawDesc = "" +
 	"\x03due\"H\n" +
 	"\x0eAddJobsRequest\x12\"\n" +
 	"\x04jobs\x18\x01 \x03(\v2\x0e.log.v1.NewJobR\x04jobs\x12\x12\n" +
-	"\x04done\x18\x02 \x01(\tR\x04done\"\xc7\x02\n" +
+	"\x04done\x18\x02 \x01(\tR\x04done\"\xde\x02\n" +
 	"\x06NewJob\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12&\n" +
 	"\x06record\x18\x02 \x01(\v2\x0e.log.v1.RecordR\x06record\x122\n" +
@@ -1689,7 +1699,9 @@ const file_log_v1_jobs_proto_rawDesc = "" +
 	"\bdelay_ms\x18\x06 \x01(\x04H\x00R\adelayMs\x12\x1c\n" +
 	"\bpriority\x18\a \x01(\rH\x00R\bpriority\x12,\n" +
 	"\x0fexpected_offset\x18\b \x01(\x04H\x01R\x0eexpectedOffset\x88\x01\x01\x12\x16\n" +
-	"\x06delete\x18\t \x01(\bR\x06deleteB\x05\n" +
+	"\x06delete\x18\t \x01(\bR\x06delete\x12\x15\n" +
+	"\x06by_key\x18\n" +
+	" \x01(\bR\x05byKeyB\x05\n" +
 	"\x03dueB\x12\n" +
 	"\x10_expected_offset\"A\n" +
 	"\x0fAddJobsResponse\x12.\n" +
