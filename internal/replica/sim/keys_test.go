@@ -281,7 +281,7 @@ func (r *simReader) checkSparse(b *record.Batch, clean, horizon record.Offset, r
 
 // compactionProblem returns "" if a node of an idle cluster stores no obsolete record and no tombstone, and still has each key.
 func (w *world) compactionProblem(n *simNode) string {
-	for _, name := range slices.Concat([]string{simJobs}, simNames, simPartitionNames()) {
+	for _, name := range slices.Concat([]string{simJobs, simExpiring}, simNames, simPartitionNames()) {
 		r := w.newReader(n, name)
 		if r == nil || !r.t.HasKeys() {
 			continue

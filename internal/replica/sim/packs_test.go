@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/klauspost/compress/zstd"
+	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/replica/state/manifest"
 	"github.com/logd-io/logd/internal/testutil"
@@ -24,14 +25,14 @@ func TestPacksThroughFaults(t *testing.T) {
 	for seed := range uint64(3) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
-			res := simulate(t, simOptions{
+			opt := simOptions{
 				seed: seed, oldLogs: seed > 0, length: 20 * time.Second, packs: true, consumers: seed > 0, keys: seed != 1, bucket: seed == 2,
 				partitions: seed == 0, compression: seed != 1, transactions: seed > 0,
-			})
-			t.Logf("%v virtual; %s", res.virtual.Round(time.Second), res.counts)
-			if res.found != nil {
-				t.Fatal(res.report(seed))
 			}
+			res := simulate(t, opt)
+			t.Logf("%v virtual; %s", res.virtual.Round(time.Second), res.counts)
+			res.require(t, seed)
+			require.True(t, opt.hasEndedLongTasks(&res.counts))
 		})
 	}
 }
@@ -46,35 +47,33 @@ func (w *world) playPacks() {
 	w.spawn(w.changeMembers)
 	w.startTopicClients()
 	w.spawn(w.advanceRetention)
+	if w.opt.keys {
+		w.spawn(w.letTombstonesExpire)
+	}
 	w.pause(w.opt.length)
 	w.await("a kind of task is missing", func(c *counts) bool { // compaction leaves few runs of similar size
-		return min(c.Flushes, c.Rewrites, c.Erasures, c.Purges) > 0 && (c.Merges > 0 || w.opt.hasKeys())
+		return min(c.Flushes, c.Rewrites, c.Erasures) > 0 && (c.Merges > 0 || w.opt.hasKeys())
 	})
 	if w.opt.bucket {
 		w.await("the bucket is not fully used", func(c *counts) bool { return min(c.Points, c.Evictions, c.Swept) > 0 })
 	}
 	if w.opt.keys {
 		w.await("keys are not fully used", func(c *counts) bool {
-			return min(c.Conditions, c.KeyConflicts, c.OutdatedLookups, c.KeyReads, c.Holes, c.LateKeys, c.ModeChanges, c.LostKeyFiles, c.Compactions, c.ExpiredTombstones) > 0
+			return min(c.Conditions, c.KeyConflicts, c.OutdatedLookups, c.KeyReads, c.LateKeys, c.ModeChanges, c.LostKeyFiles) > 0
 		})
 	}
+	w.linger(time.Minute, w.opt.hasEndedLongTasks)
 }
 
-// await waits until the counts show that something has happened.
-func (w *world) await(problem string, hasHappened func(*counts) bool) {
-	for deadline, isDone := time.Now().Add(2*simLength), false; !isDone && w.pause(100*time.Millisecond); {
-		w.o.count(func(c *counts) {
-			isDone = hasHappened(c)
-			if !isDone && time.Now().After(deadline) {
-				w.o.violateLocked("tasks happen", "%s: %s", problem, c)
-			}
-		})
-	}
+// hasEndedLongTasks reports whether a purge and, with keys, two passes of compaction have ended. Each visits all runs, so
+// steady faults can restart it for many minutes. It ends at the latest while the cluster settles.
+func (o simOptions) hasEndedLongTasks(c *counts) bool {
+	return c.Purges > 0 && (!o.keys || min(c.Compactions, c.Holes, c.ExpiredTombstones) > 0)
 }
 
 // erase erases a few records at a time, old and new.
 func (w *world) erase(rng *rand.Rand) {
-	for w.pause(time.Duration(rng.IntN(12000)) * time.Millisecond) {
+	for longest := 1000; w.pause(time.Duration(rng.IntN(longest)) * time.Millisecond); {
 		n := w.leader()
 		if n == nil {
 			continue
@@ -86,8 +85,9 @@ func (w *world) erase(rng *rand.Rand) {
 			e.Ranges = append(e.Ranges, manifest.Range{From: from, To: min(t.Next, from+1+record.Offset(rng.IntN(5)))})
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
-		if _, err := n.r.Erase(ctx, t.Name, e); err == nil {
+		if _, err := n.r.Erase(ctx, t.Name, e); err == nil && e.Ranges != nil {
 			w.o.count(func(c *counts) { c.Erasures += len(e.Ranges) })
+			longest = 12000 // most attempts find no topic or no record, so the first success could otherwise take minutes
 		}
 		cancel()
 	}

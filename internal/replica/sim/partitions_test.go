@@ -69,6 +69,7 @@ func (w *world) startPartitionClients() {
 		w.startClient(record.Consumer{Topic: name, Name: "whole"}, 500*time.Millisecond, (*simClient).nextOfAll)
 	}
 	w.spawn(w.readPartitions)
+	w.spawn(w.loseNewestValues)
 }
 
 // awaitPartitionEvents keeps the clients running until each event that the checks are about has happened.
