@@ -101,7 +101,14 @@ var topicSchema = &table.Schema[uint64, Topic]{
 		row.Message(c, 27, &t.Erasures, (*TopicErasures).fields)
 		row.Optional(c, 28, &t.AgeRaises, (*AgeRaises).fields)
 		row.Optional(c, 40, &t.Past, (*Past).fields)
+		row.Message(c, 44, &t.Unclaimed, (*Unclaimed).fields)
+		c.Bool(45, &t.InheritsAge)
 	},
+}
+
+func (u *Unclaimed) fields(c *row.Codec) {
+	row.Int(c, 1, &u.From)
+	row.Int(c, 2, &u.To)
 }
 
 func (o *Origin) fields(c *row.Codec) {

@@ -52,9 +52,16 @@ type Topic struct {
 	// HasReportedStart says that a Kafka client has asked where a partition begins. Only partition 0 has it, from format 6 on.
 	HasReportedStart bool
 
+	Unclaimed Unclaimed // from format 6 on
+	// InheritsAge says that its age is a copy of the cluster's; see kafkaconf.Topic.InheritsAge. It is false before format 6.
+	InheritsAge bool
+
 	// These follow from the queues, so no checkpoint has them. They are false before format 6.
 	HasQueues, HasDeadJobs bool
 }
+
+// Unclaimed is the range of a partition's scheduled records that wait for its first queue. It is zero if there are none.
+type Unclaimed struct{ From, To record.Offset }
 
 // HasRecords reports whether the topic keeps any record above its floor.
 func (t *Topic) HasRecords() bool { return t.PositionAfter > t.Floor }
