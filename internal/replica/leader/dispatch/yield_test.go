@@ -115,3 +115,29 @@ func TestDeadJobsStopTheirQueueAndAreNotForgotten(t *testing.T) {
 		l.receiveAfter(0, "72/1")
 	})
 }
+
+func TestAReadersRowsNeverMakeSchedulingFail(t *testing.T) {
+	withLeader(t, func(t *testing.T, l *leader) {
+		l.limitRows(100)
+		spy := record.Consumer{Topic: "orders", Name: "spy", Queue: true}
+		spyTakes := func() int {
+			got, _, _ := l.d.Receive(l.ctx, dispatch.Caller{Principal: "spy", Creator: 2, IsReader: true}, spy, dispatch.ReceiveRequest{Max: 100}) // it may hit the limit
+			return len(got)
+		}
+		l.fill(100)
+		require.Equal(t, 100, spyTakes())
+		require.NoError(t, l.change(mail, dispatch.Change{Op: entry.Ensure, Offset: new(record.Offset(100))}))
+		l.elect()
+		require.Equal(t, machine.Accepted, l.schedule(time.Second, 78))
+		require.Equal(t, 100, l.state(spy).JobRows)
+		require.Equal(t, machine.TooManyJobs, l.schedule(time.Second, 2), "the limit holds for the other queues")
+
+		_, err := l.d.Purge(l.ctx, spy, new(record.Offset(100)))
+		require.NoError(t, err)
+		_, err = l.d.Purge(l.ctx, mail, nil)
+		require.NoError(t, err)
+		require.Zero(t, spyTakes(), "the records have the due time")
+		advance(2 * time.Second)
+		require.Equal(t, 78, spyTakes()+spyTakes())
+	})
+}

@@ -102,8 +102,8 @@ func (s *topics) scheduledRows(p *record.Part) int {
 // rowsPerQueue counts a row for each job of a scheduled part, and one for the fresh jobs before it.
 func rowsPerQueue(p *record.Part) int { return int(p.Count) + 1 }
 
-// schedule adds the jobs of a part to the queues of its topic. A queue beyond the entry's budget finds the due time in the
-// records, as a queue does that is created later.
+// schedule adds the jobs of a part to the queues of its topic. A queue beyond the entry's budget, or a reader's beyond its
+// quota, finds the due time in the records, as a queue does that is created later.
 func (m *Machine) schedule(p *record.Part, first record.Offset, result *Result) {
 	s := m.topics
 	for _, name := range s.queues.of(p.Topic) {
@@ -112,8 +112,13 @@ func (m *Machine) schedule(p *record.Part, first record.Offset, result *Result) 
 		}
 		m.rowsChanged += int(p.Count)
 		c := s.consumers.Edit(name)
-		c.Jobs.Schedule(first, first+record.Offset(p.Count), p.Due)
-		s.noteJobs(c)
+		end := first + record.Offset(p.Count)
+		if s.mayLackRows(c) && !s.quotaOf(c).CanWait(rowsPerQueue(p)) {
+			c.BacklogEnd = end
+		} else {
+			c.Jobs.Schedule(first, end, p.Due)
+			s.noteJobs(c)
+		}
 		result.touch(c)
 	}
 }
