@@ -177,6 +177,10 @@ func (t *term) startOffset(view *catalog.ConsumerView, offset *record.Offset) (r
 		return lowest, err
 	case *offset < lowest || *offset > topic.Next:
 		return 0, &commitlog.OutOfRangeError{Offset: uint64(*offset), Lowest: uint64(lowest), Next: uint64(topic.Next)}
+	case view.Consumer != nil && view.Consumer.Queue && topic.HasPins() && *offset == topic.Pins.To && *offset < topic.Next:
+		// Readers know this offset as the topic's start, and get it for any earlier time. The caller wants all jobs again, and
+		// not to lose the pinned ones.
+		return t.topics.Records.ReadableFrom(topic, 0)
 	}
 	return *offset, nil
 }
