@@ -64,7 +64,7 @@ type keepInputs struct {
 // keepSurvey is a topic's state at one check.
 type keepSurvey struct {
 	consumers    []*machine.Consumer
-	queues       jobs.Tables    // their jobs, frozen
+	queues       jobs.Tables    // their jobs, frozen; or those that wait for the first queue
 	floor, limit entry.Boundary // the floor may rise up to limit
 	// These are sizes of records, in bytes, once measure has run. held is what retention cannot delete: the records of
 	// unfinished and dead jobs, and all records from limit on. pinned is what jobs keep below the floor, and readable is
@@ -180,6 +180,7 @@ func (k *keeper) survey(queues []*machine.Consumer) (_ *keepSurvey, err error) {
 	if err != nil {
 		return nil, err
 	}
+	s.queues = t.WithFirstQueue(s.queues, s.floor.Offset)
 	stopping := s.queues
 	if t.ExpiresJobs() && len(queues) > 0 { // no fresh job stops its own age
 		stopping = jobs.Tables{jobs.New(t.Next)}

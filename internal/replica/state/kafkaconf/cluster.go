@@ -3,7 +3,10 @@ package kafkaconf
 import (
 	"cmp"
 	"slices"
+	"strconv"
 	"time"
+
+	"github.com/logd-io/logd/internal/wire/record"
 )
 
 // In Kafka, a topic that sets one limit keeps the broker's default for the other. In logd, a topic with any retention of its own
@@ -37,10 +40,47 @@ func (t Topic) Under(c Cluster, from Topic, edits []Edit) Topic {
 	asksForDefault := from.Config.RetainAge > 0 && p.expectsDefaultAge()
 	switch {
 	case t.Config.RetainAge > 0:
+		return t.StillInheriting(from)
 	case size < 0 && (editsRetention || hadInherited) && t.isLimitedBy(c):
 		t.Config.RetainAge = cmp.Or(c.Age, forever)
 	case t.Config.HasOwnRetention() && (!from.Config.HasOwnRetention() || hadInherited || asksForDefault):
 		t.Config.RetainAge = c.Age
+	}
+	if c.Age == 0 || t.Config.RetainAge == 0 {
+		return t
+	}
+	return t.inheriting()
+}
+
+// inheritedSetting names a line like FactorSetting. It has the age that the topic has inherited, in nanoseconds, so it is void
+// once the topic has another.
+const inheritedSetting = "logd.inherited.age"
+
+// InheritsAge reports whether the age of t comes from Under, even if the cluster has another by now. Nobody has ordered such an
+// age for the topic, so it spares jobs as the cluster's does.
+func (t Topic) InheritsAge() bool {
+	age, isGiven := numberIn(t.Pairs, inheritedSetting)
+	return isGiven && time.Duration(age) == t.Config.RetainAge
+}
+
+// StillInheriting follows a change that has made t of from, and has dropped the line of an inherited age. It adds that line again
+// if the age has stayed.
+func (t Topic) StillInheriting(from Topic) Topic {
+	if !from.InheritsAge() || t.Config.RetainAge != from.Config.RetainAge {
+		return t
+	}
+	return t.inheriting()
+}
+
+// inheriting adds the line of an inherited age, if the pairs leave it space.
+func (t Topic) inheriting() Topic {
+	p := parse(t.Pairs)
+	p[inheritedSetting] = strconv.FormatInt(int64(t.Config.RetainAge), 10)
+	if factor := lineValue(t.Pairs, FactorSetting); factor > 0 {
+		p[FactorSetting] = strconv.Itoa(factor)
+	}
+	if settings := p.encode(); len(settings) <= record.MaxKafkaSettings {
+		t.Pairs = settings
 	}
 	return t
 }

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/internal/replica/state/entry"
 )
 
 const month = 30 * 24 * time.Hour
@@ -68,4 +70,30 @@ func TestNoSizeLimitFromBeforeTheClusterHadOneProtectsNothing(t *testing.T) {
 	require.Contains(t, topic.Describe(0, c), Setting{retentionBytes, "9", typeLong, false})
 	exempt := topic.Under(c, topic, editsOf("retention.bytes=-1"))
 	require.Contains(t, exempt.Describe(forever, c), Setting{retentionBytes, "-1", typeLong, true})
+}
+
+func TestAnAgeCountsAsInheritedUntilSomeoneSetsOne(t *testing.T) {
+	c := Cluster{Age: month}
+	for calls, want := range map[string]bool{
+		"retention.bytes=5":                              true,
+		"retention.bytes=5|segment.ms=5":                 true,
+		"retention.bytes=5|retention.ms=2592000000":      false,
+		"retention.bytes=5;retention.ms=5000":            false,
+		"retention.bytes=5;retention.ms=-1|retention.ms": true,
+		"retention.bytes=5|retention.bytes":              false,
+	} {
+		require.Equal(t, want, alteredUnder(t, c, native{}, calls).InheritsAge(), calls)
+	}
+	require.False(t, alteredUnder(t, c, native{RetainAge: time.Hour}, "retention.bytes=5").InheritsAge())
+
+	topic := alteredUnder(t, c, native{}, "retention.bytes=5").WithFactor(2)
+	edits := editsOf("segment.ms=5")
+	altered, err := topic.Alter(edits)
+	require.NoError(t, err)
+	altered = altered.Under(Cluster{Age: time.Hour}, topic, edits)
+	require.True(t, altered.InheritsAge(), "the cluster's age has changed since")
+	require.Equal(t, 2, altered.Factor(1))
+	for format, want := range map[int]bool{entry.Format5: false, entry.Format6: true} {
+		require.Equal(t, want, Topic{topic.Config, topic.ForCopy(topic.Config, format, false)}.InheritsAge(), "format %d", format)
+	}
 }

@@ -41,7 +41,7 @@ func (t Topic) Factor(voters int) int {
 // WithFactor returns a new topic with a given factor, or without one for 0. The factor gives way if the pairs leave it no space.
 func (t Topic) WithFactor(factor int) Topic {
 	if settings := addFactor(t.Pairs, factor); lineValue(t.Pairs, FactorSetting) == 0 && len(settings) <= record.MaxKafkaSettings {
-		t.Pairs = settings
+		return Topic{t.Config, settings}.StillInheriting(t)
 	}
 	return t
 }

@@ -29,4 +29,5 @@ func (s *topics) noteDeletedQueues(partition string, names ...string) {
 		first.DeletedQueues = first.DeletedQueues.With(name)
 	}
 	s.Changes++
+	s.touchRows(first.Name)
 }

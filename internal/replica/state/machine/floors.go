@@ -92,7 +92,9 @@ func (m *Machine) setConfig(t *Topic, c record.TopicConfig) {
 	m.setKeyMode(t, &c)
 	switch {
 	case m.topics.Format >= entry.Format6:
-		t.KafkaSettings = kafkaconf.FollowWithSize(t.KafkaSettings, t.Config, c)
+		followed := kafkaconf.Topic{Config: c, Pairs: kafkaconf.FollowWithSize(t.KafkaSettings, t.Config, c)}
+		t.KafkaSettings = followed.StillInheriting(kafkaconf.Topic{Config: t.Config, Pairs: t.KafkaSettings}).Pairs
+		m.topics.touchQueues(t.Name)
 	case m.topics.Format >= entry.Format5:
 		t.KafkaSettings = kafkaconf.FollowWithFactor(t.KafkaSettings, t.Config, c)
 	default:

@@ -14,6 +14,7 @@ func (s *topics) switchQueues(result *Result) {
 		s.noteJobs(c)
 		result.touch(c)
 	}
+	s.adoptUnclaimed(result)
 }
 
 // noteOldHoles keeps a queue from counting as lost the records whose keys were deleted before it began.

@@ -3,6 +3,7 @@ package machine
 import (
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/jobs"
+	"github.com/logd-io/logd/internal/replica/state/kafkaconf"
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
@@ -11,12 +12,19 @@ import (
 //	the topic has            unfinished jobs   dead jobs
 //	keep_unfinished          stay              stay
 //	the cluster's limits     stay              stay
+//	a copy of that age       stay              stay
 //	its own age              go                stay
 //	its own size             go                go
 
 // KeepsUnfinished reports whether the topic has limits that must pass over its unfinished jobs.
 func (t *Topic) KeepsUnfinished() bool {
-	return t.Config.KeepUnfinished || (t.HasQueues || t.Origin.AwaitsQueues) && !t.Config.HasOwnRetention()
+	hasJobs := t.HasQueues || t.Origin.AwaitsQueues || t.Unclaimed.To > 0
+	return t.Config.KeepUnfinished || hasJobs && t.hasOnlyClustersAge()
+}
+
+// hasOnlyClustersAge reports whether the topic has the cluster's limits, or a copy of that age which its owner has not asked for.
+func (t *Topic) hasOnlyClustersAge() bool {
+	return !t.Config.KeepUnfinished && (t.InheritsAge || !t.Config.HasOwnRetention())
 }
 
 // SparesJobs reports whether the floors of ages pass the topic by, so that entry.Keep must raise its floor.
@@ -27,7 +35,7 @@ func (t *Topic) SparesJobs() bool {
 // ExpiresJobs reports whether an entry.RaiseFloor ends the unfinished jobs that it passes. The jobs of a copy end with those
 // of its source.
 func (t *Topic) ExpiresJobs() bool {
-	return t.Config.RetainAge > 0 && !t.Config.KeepUnfinished && !t.IsCopy()
+	return t.Config.RetainAge > 0 && !t.Config.KeepUnfinished && !t.InheritsAge && !t.IsCopy()
 }
 
 // CutsJobs reports whether the topic's own size deletes jobs of every kind, pinned ones too.
@@ -53,13 +61,20 @@ func (s *topics) touchQueues(topic string) {
 	}
 }
 
+// touchRows is touchQueues for all partitions of a topic.
+func (s *topics) touchRows(base string) {
+	for _, t := range s.rowsOf(base) {
+		s.touchQueues(t.Name)
+	}
+}
+
 func (s *topics) touchAllQueues() {
 	for _, name := range s.queues {
 		s.touchQueues(name.Topic)
 	}
 }
 
-// noteQueues brings HasQueues and HasDeadJobs up to date, at the end of an entry or a checkpoint.
+// noteQueues brings HasQueues, HasDeadJobs, Unclaimed and InheritsAge up to date, at the end of an entry or a checkpoint.
 func (s *topics) noteQueues(result *Result) {
 	for _, name := range s.unnoted {
 		queues := s.queues.of(name)
@@ -68,18 +83,35 @@ func (s *topics) noteQueues(result *Result) {
 			hasDead = hasDead || s.consumers.Get(q).Jobs.Summary().Counts[jobs.Dead] > 0
 		}
 		t := s.byName(name)
-		if t == nil || t.HasQueues == (len(queues) > 0) && t.HasDeadJobs == hasDead {
+		if t == nil {
+			continue
+		}
+		isClaimed := t.Unclaimed.To > 0 && (len(queues) > 0 || s.hasDeletedQueues(t))
+		inheritsAge := s.inheritsAge(t)
+		if t.HasQueues == (len(queues) > 0) && t.HasDeadJobs == hasDead && t.InheritsAge == inheritsAge && !isClaimed {
 			continue
 		}
 		t = s.byID.Edit(t.ID)
 		was := t.FloorKey()
 		t.HasQueues = len(queues) > 0
 		t.HasDeadJobs = hasDead
+		t.InheritsAge = inheritsAge
+		if isClaimed {
+			t.Unclaimed = Unclaimed{}
+		}
 		t.Origin.AwaitsQueues = t.Origin.AwaitsQueues && !t.HasQueues
 		s.reindex(t, was)
 		result.TouchedTopics = append(result.TouchedTopics, t.ID)
 	}
 	s.unnoted = s.unnoted[:0]
+}
+
+func (s *topics) inheritsAge(t *Topic) bool {
+	if t.Config.RetainAge == 0 {
+		return false
+	}
+	first := s.byName(record.BaseTopic(t.Name))
+	return first != nil && kafkaconf.Topic{Config: t.Config, Pairs: first.KafkaSettings}.InheritsAge()
 }
 
 // awaitQueues sets whether a copy keeps its records for the queues that its mirror has yet to bring. t is a row from Edit.

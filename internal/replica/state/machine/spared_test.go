@@ -50,3 +50,21 @@ func TestACopyKeepsItsRecordsUntilItsQueuesArrive(t *testing.T) {
 	awaiting.Config.RetainAge = time.Hour
 	require.Equal(t, time.Hour, awaiting.FloorKey().Age, "its own age deletes jobs in the source too")
 }
+
+func TestTheSwitchSparesScheduledRecordsWithoutAQueue(t *testing.T) {
+	m := keeping{newTarget(t)}
+	m.requireVerdict(machine.Accepted, entry.SetFormat(entry.Format5, sparedLimits))
+	job := record.Part{Topic: "t", Count: 1, Records: record.AppendToBatch(nil, record.AppendHeader(nil, "text", "remind"))}
+	job.Schedule(record.DueAt(time.Now().Add(time.Hour)))
+	require.Equal(t, machine.Accepted, m.produce(job))
+	require.Zero(t, m.topic().Unclaimed)
+
+	applyNext(t, m.Machine, entry.SetFormat(entry.Format6, sparedLimits))
+	restored, err := machine.Decode(m.Encode())
+	require.NoError(t, err)
+	for _, node := range []*machine.Machine{m.Machine, restored} {
+		applyNext(t, node, entry.SetLowest(1))
+	}
+	require.Zero(t, m.topic().Floor)
+	require.Equal(t, m.Fingerprint(), restored.Fingerprint())
+}
