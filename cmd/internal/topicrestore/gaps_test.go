@@ -100,22 +100,21 @@ func TestNewRecordsFollowAllThatARestoreHasLost(t *testing.T) {
 	former := orders.WithID(s.describe("orders").GetId())
 	consumer := s.kafka(kgo.ConsumeTopics("orders"))
 	s.poll(consumer, 4)
-	misled := s.follow("orders")
-	misled(4)
+	follower := s.follow("orders")
+	follower(4)
 
 	s.requireRefused(file, Options{Replace: true, RetainAge: new(2 * time.Hour)}, "would replace -retain-age")
 	result := s.mustRestore(file, Options{Replace: true, JumpTo: record.JumpTarget(time.Now())})
 	require.Equal(t, []Continuation{{"orders", 5}}, result.Continues)
-	require.Contains(t, misled(1)[0], "restored from a backup")
 	cursor, err := orders.Cursor("at-end").Describe(s.ctx)
 	require.NoError(t, err)
 	require.EqualValues(t, 5, cursor.GetNext())
 
-	// Whoever rests on a lost record is refused. Whoever has seen only what returns goes on.
+	// A write that rests on a lost record is refused. Readers go on.
 	for _, offset := range []uint64{3, 4} {
 		require.Equal(t, apierr.ReasonConflict, apierr.ReasonOf(orders.ProduceAt(s.ctx, "", offset, &logv1.Record{Value: []byte("x")})))
 		_, err := former.Read(s.ctx, offset)
-		require.Equal(t, apierr.ReasonTopicNotFound, apierr.ReasonOf(err))
+		require.Equal(t, apierr.ReasonCompacted, apierr.ReasonOf(err))
 	}
 	require.NoError(t, orders.ProduceAt(s.ctx, "", 2, &logv1.Record{Key: []byte("cy"), Value: []byte("cy")}))
 	require.Equal(t, []uint64{0, 1, 6}, []uint64{once("ann"), once("bob"), once("lost-1")})
@@ -125,6 +124,7 @@ func TestNewRecordsFollowAllThatARestoreHasLost(t *testing.T) {
 		return nil
 	}))
 	require.Equal(t, []string{"cy", "lost-1"}, keys)
+	require.Equal(t, keys, follower(2))
 	for offset := range uint64(3) {
 		require.Equal(t, keys, s.keysIn("orders", client.Range{From: client.AtOffset(2 + offset)}))
 	}
@@ -159,6 +159,31 @@ func TestAFollowerOutlastsARestoreThatLosesNothing(t *testing.T) {
 			once(key)
 		}
 		require.Equal(t, []string{"eve"}, next(1))
+	}
+}
+
+func TestAFollowerOfLostRecordsGoesOnUnlessItMayKeepTheirValues(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, 1, nil)
+	for topic, settings := range map[string]client.TopicSettings{
+		"events":       {Partitions: new(uint32(3))},
+		"values":       {Keys: new(logv1.KeyMode_KEY_MODE_NEWEST)},
+		"spread-value": {Keys: new(logv1.KeyMode_KEY_MODE_NEWEST), Partitions: new(uint32(3))},
+	} {
+		s.create(topic, settings)
+		s.produce(topic, "ann", "bob", "cy")
+		file := s.backup()
+		s.produce(topic, "lost-1", "lost-2")
+		next := s.follow(topic)
+		next(5)
+		s.mustRestore(file, Options{Topic: topic, Replace: true})
+		added := []string{"dee", "eve", "fay", "gus"}
+		s.produce(topic, added...)
+		if settings.Keys == nil {
+			require.ElementsMatch(t, added, next(4))
+		} else {
+			require.Contains(t, next(1)[0], "restored from a backup")
+		}
 	}
 }
 

@@ -123,7 +123,7 @@ func (q *readCall) lookupLocal() error {
 	case err != nil:
 		return err
 	case q.id != 0 && !t.AnswersTo(q.id, q.offset):
-		// The name belongs to another topic, whose offsets mean other records. Or a restore has undone what the reader has got.
+		// The name belongs to another topic, whose offsets mean other records. Or a restore has undone values that the reader has got.
 		return catalog.ErrNotFound
 	}
 	q.topic = t

@@ -19,10 +19,12 @@ func (t *Topic) FormerIDs() []uint64 {
 }
 
 // AnswersTo reports whether a reader may go on in t that has got the records of the partition with that id up to an offset.
-// If the offset lies inside a gap, it has got records that a restore has undone.
+// If the offset lies inside a gap, it has got records that a restore has undone. With keys it may keep a copy, which would
+// then have values that t lacks. So it must begin again, as after a missed tombstone (K2).
 func (t *Topic) AnswersTo(id uint64, offset record.Offset) bool {
 	isInGap := offset > 0 && t.Gaps().Has(offset-1) && t.Gaps().Has(offset)
-	return id == t.ID || slices.Contains(t.FormerIDs(), id) && !isInGap
+	hasWrongValues := isInGap && t.HasKeys()
+	return id == t.ID || slices.Contains(t.FormerIDs(), id) && !hasWrongValues
 }
 
 // rememberEnd precedes the deletion of t by the entry at index.

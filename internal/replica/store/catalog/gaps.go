@@ -98,7 +98,7 @@ func (c *Catalog) FindSuccessor(id uint64) (Topic, error) {
 }
 
 // resumeInSuccessor moves a bookmark from before a restore to the restored topic, whose records have new positions. It returns
-// ErrNotFound if the reader has got records that the restore has undone, or if its place is uncertain.
+// ErrNotFound if the reader has got values of keys that the restore has undone, or if its place is uncertain.
 //
 // The bookmark has the sum of the reader's offsets. A restore keeps the order of the records, so one position has that sum.
 func (r *Reader) resumeInSuccessor(topics []Topic, first *Topic) error {
@@ -109,6 +109,9 @@ func (r *Reader) resumeInSuccessor(topics []Topic, first *Topic) error {
 	var restoredSum uint64
 	for i := range topics {
 		restoredSum += uint64(topics[i].Origin.Until)
+	}
+	if !first.HasKeys() { // a reader that has got lost records has got all restored ones before
+		b.offsetSum = min(b.offsetSum, restoredSum)
 	}
 	isOne := len(topics) == 1
 	// Compaction may have removed other records here than there, and then the same sum means other offsets.
