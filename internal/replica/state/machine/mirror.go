@@ -341,15 +341,10 @@ func (m *Machine) inheritConfig(t *Topic, b *entry.Binding) {
 		}
 		m.topics.Changes++
 	}
-	follow := kafkaconf.Follow
-	if m.topics.Format >= entry.Format5 {
-		follow = kafkaconf.FollowWithAppendTime
-	}
-	if m.topics.links[t.Origin.Link].IsRestore { // another cluster has its own replication factor, but this one gets its topic back
-		follow = kafkaconf.FollowWithFactor
-	}
-	if settings := follow(b.KafkaSettings, source, t.Config); settings != t.KafkaSettings {
+	original := kafkaconf.Topic{Config: source, Pairs: b.KafkaSettings}
+	if settings := original.ForCopy(t.Config, m.topics.Format, m.topics.links[t.Origin.Link].IsRestore); settings != t.KafkaSettings {
 		t.KafkaSettings = settings
+		m.topics.touchRows(t.Name)
 		m.topics.Changes++
 	}
 	m.topics.noteDeletedQueues(t.Name, b.DeletedQueues.All()...)

@@ -73,8 +73,9 @@ func (t *Topic) Rule(queues jobs.Tables) manifest.Rule {
 }
 
 // FloorLimit returns the offset up to which retention may raise the floor from lowest: the first fresh job or open record.
-// Without a queue, all records wait for the first one.
+// Without a queue, all records wait for the first one, or those from the first scheduled one on.
 func (t *Topic) FloorLimit(queues jobs.Tables, lowest record.Offset) record.Offset {
+	queues = t.WithFirstQueue(queues, lowest)
 	if len(queues) == 0 || t.Pins.IsFilling {
 		return lowest
 	}
