@@ -7,10 +7,8 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"maps"
 	"math"
 	"os"
-	"slices"
 	"strings"
 	"time"
 
@@ -165,9 +163,8 @@ topics, records, cursors and queues of a backup with their old offsets. Other no
 join it with empty data directories, and without bootstrap_expect. -name must be the name in the
 node's certificate.
 
-Retention counts from the time when a record was first appended. If records are past their
-topic's age, the command makes the directory and exits with 1, unless you give -accept-expired.
-To keep them, give -without-ages, and start the nodes without retain and retain_age.
+The time since the backup does not count towards any age, so each record keeps the time that it
+had left. To keep all, give -without-ages, and start the nodes without retain and retain_age.
 
 A backup does not contain what the cluster knew about producers. If a producer retries an old
 batch, the batch is appended again. The backup may be compressed with gzip or zstd. The command
@@ -179,7 +176,6 @@ inspect import -name node1 /var/lib/logd/data <records.logd`,
 			name := fs.String("name", "", "`name` in the node's certificate")
 			jumpTo := gapFlag(fs)
 			withoutAges := fs.Bool("without-ages", false, "do not restore the retention periods of the topics, so that those without a size limit follow the setting retain")
-			acceptsExpired := acceptExpiredFlag(fs)
 			format := cli.FormatFlag(fs)
 			return func(ctx context.Context, args []string) error {
 				switch {
@@ -188,13 +184,13 @@ inspect import -name node1 /var/lib/logd/data <records.logd`,
 				case *name == "":
 					return cli.Usagef("-name is needed: the name in the node's certificate")
 				}
-				return inspectImport(ctx, env, *file, backup.RestoreOptions{DataDir: args[0], Name: *name, JumpTo: jumpTo(), WithoutAges: *withoutAges}, *format, *acceptsExpired)
+				return inspectImport(ctx, env, *file, backup.RestoreOptions{DataDir: args[0], Name: *name, JumpTo: jumpTo(), WithoutAges: *withoutAges}, *format)
 			}
 		},
 	}
 }
 
-func inspectImport(ctx context.Context, env cli.Env, file string, o backup.RestoreOptions, format cli.Format, acceptsExpired bool) error {
+func inspectImport(ctx context.Context, env cli.Env, file string, o backup.RestoreOptions, format cli.Format) error {
 	in, err := cli.OpenInput(env, file)
 	if err != nil {
 		return err
@@ -210,10 +206,7 @@ func inspectImport(ctx context.Context, env cli.Env, file string, o backup.Resto
 	if err != nil {
 		return err
 	}
-	if err := writeImported(env, s, format); err != nil || acceptsExpired {
-		return err
-	}
-	return checkNoneExpired(s.Expired)
+	return writeImported(env, s, format)
 }
 
 func writeImported(env cli.Env, s backup.Restored, format cli.Format) error {
@@ -235,24 +228,6 @@ func writeImported(env cli.Env, s backup.Restored, format cli.Format) error {
 	}
 	_, err := io.WriteString(env.Stderr, joinAdvice)
 	return err
-}
-
-func acceptExpiredFlag(fs *flag.FlagSet) *bool {
-	return fs.Bool("accept-expired", false, "succeed although retention will at once delete the records that are past their topic's age")
-}
-
-// checkNoneExpired returns an error that counts the records which the node will delete when it starts, if there are any.
-func checkNoneExpired(expired map[string]uint64) error {
-	if len(expired) == 0 {
-		return nil
-	}
-	var records uint64
-	for _, n := range expired {
-		records += n
-	}
-	return fmt.Errorf("%d records are past the ages of their topics, such as %q, and the node will delete them when it starts.\n"+
-		"To keep them, import into an empty directory again, with -without-ages. Otherwise start the node: its directory is complete, "+
-		"and -accept-expired skips this check", records, slices.Min(slices.Collect(maps.Keys(expired))))
 }
 
 // isBackup reports whether path names a backup (a file, a pipe, or "-" for stdin) rather than a data directory.

@@ -111,7 +111,7 @@ func TestARestoreRefusesRecordsPastTheirAge(t *testing.T) {
 	restore := "topic restore -i - -no-erasures -yes orders -work-dir " + t.TempDir()
 	require.Contains(t, admin.pipe(1, old.String(), restore+"/a -as refused").stderr, "would at once delete up to 1 records")
 	user.exitsWith(1, "topic describe refused")
-	admin.pipe(0, old.String(), restore+"/a -as refused -accept-expired")
+	admin.pipe(0, old.String(), restore+"/a -as refused -retain-age 1h")
 	admin.pipe(0, old.String(), restore+"/b -as kept -retain-age 1d")
 	require.Equal(t, "tea\n", user.ok("consume -topic kept"))
 }

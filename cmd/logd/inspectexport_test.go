@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/logd-io/logd/internal/replica"
+	"github.com/logd-io/logd/internal/replica/export"
 	"github.com/logd-io/logd/internal/replica/store/datadir"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -87,16 +89,19 @@ func agedNode(t *testing.T) (dataDir string) {
 	return dataDir
 }
 
-func TestAnImportFailsForRecordsPastTheirAge(t *testing.T) {
-	backup := logd(t, "", "inspect", "export", "-uncommitted", agedNode(t)).stdout
-	got := logd(t, backup, "inspect", "import", "-name", "n1", t.TempDir())
-	require.Regexp(t, `Next Offsets\W+at least \d{15} `, got.stdout)
-	require.Equal(t, 1, got.code, got.stderr)
-	require.Contains(t, got.stderr, `1 records are past the ages of their topics, such as "default"`)
-	require.Equal(t, 0, logd(t, backup, "inspect", "import", "-accept-expired", "-name", "n1", t.TempDir()).code)
+func TestAnExportHasTheTimeOfItsLastEntry(t *testing.T) {
+	dataDir := agedNode(t)
+	stopped := time.Now()
+	x, err := export.NewReader(strings.NewReader(logd(t, "", "inspect", "export", "-uncommitted", dataDir).stdout))
+	require.NoError(t, err)
+	require.WithinRange(t, time.Unix(0, x.Header.MadeAt), stopped.Add(-time.Hour), stopped)
+}
 
+func TestAnImportCanDropTheAges(t *testing.T) {
+	backup := logd(t, "", "inspect", "export", "-uncommitted", agedNode(t)).stdout
 	made := t.TempDir()
-	got = logd(t, backup, "inspect", "import", "-without-ages", "-name", "n1", made)
+	got := logd(t, backup, "inspect", "import", "-without-ages", "-name", "n1", made)
+	require.Regexp(t, `Next Offsets\W+at least \d{15} `, got.stdout)
 	require.Equal(t, 0, got.code, got.stderr)
 	runNode(t, made, "", nil, func(r *replica.Replica) {
 		produceTo(t, r, &logv1.Record{Timestamp: time.Now().UnixNano()})

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -69,7 +70,7 @@ func TestRestoreAndRecoverWithABucket(t *testing.T) {
 	require.Regexp(t, `(?s)must be stopped.*Start logd serve`, sh.exitsWith(0, "restore -take-over -from s3://logd/p", dir).stderr)
 	require.Contains(t, sh.exitsWith(1, "recover -yes -accept-damage", dir).stderr, "-take-over")
 	require.Contains(t, sh.exitsWith(1, "recover -yes -without-bucket", dir).stderr, "-accept-damage")
-	for range 2 {
+	for round := range 2 {
 		require.NoError(t, node.Revive())
 		_, err := c.WaitLeader(t.Context())
 		require.NoError(t, err)
@@ -78,6 +79,8 @@ func TestRestoreAndRecoverWithABucket(t *testing.T) {
 		admin.waitOutput("consume -topic t", "job")
 		require.Empty(t, admin.ok("consume -topic t -cursor c"))
 		require.NotEqual(t, leased.GetReceipt(), receive().GetReceipt())
+		require.Regexp(t, `"next_offset": \d{15}\b`, admin.ok("topic describe -format json t"))
+		require.Regexp(t, `^\d{15}\n$`, admin.ok(fmt.Sprintf("produce -topic lost-%d again", round)))
 		bare.waitOutput("status -admin "+node.Agent().AdminAddr(), "Restore point .*up to date")
 		node.Stop()
 		require.Contains(t, sh.exitsWith(0, "restore -skip-if-restored -take-over -from s3://logd/p", dir).stdout, "already restored")

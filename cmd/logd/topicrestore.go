@@ -46,7 +46,6 @@ topic restore -abort -work-dir w orders`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			c := &topicRestoreCall{env: env, connect: cli.ConnectFlags(fs, env, cli.Node), format: cli.FormatFlag(fs), yes: yesFlag(fs)}
 			c.bucket = sourceBucketFlags(fs, env)
-			c.acceptsExpired = acceptExpiredFlag(fs)
 			fs.StringVar(&c.dataDir, "data-dir", "", "`directory` of a running logd serve or logd dev. It replaces the address and the certificates")
 			fs.StringVar(&c.input, "i", "", "`file` with the backup; - means standard input")
 			fs.Func("at", "use the bucket's newest restore point up to this `time`, or this long ago, like 2h. Default: its newest", func(text string) (err error) {
@@ -77,7 +76,6 @@ type topicRestoreCall struct {
 	yes     *bool
 	jumpTo  func() record.Offset
 
-	acceptsExpired               *bool
 	dataDir, input, erasuresFile string
 	hasNoErasures, isAbort       bool
 }
@@ -168,9 +166,9 @@ func (c *topicRestoreCall) restore(ctx context.Context) error {
 
 func (c *topicRestoreCall) approve(plan *topicrestore.Plan) error {
 	switch t := plan.Returns[0]; {
-	case *c.yes && t.Expired > 0 && c.RetainAge == nil && !*c.acceptsExpired: // with -yes, nobody reads the plan's warning
+	case *c.yes && t.Expired > 0 && c.RetainAge == nil: // with -yes, nobody reads the plan's warning
 		return fmt.Errorf("nothing was changed: retention would at once delete up to %d records of topic %s, which are older than %s. "+
-			"Keep them with a longer -retain-age and a new -work-dir, or repeat the command with -accept-expired", t.Expired, t.Name, cli.AgeText(t.AgeSeconds))
+			"Give -retain-age: a longer age keeps them, and the topic's present setting lets them go", t.Expired, t.Name, cli.AgeText(t.AgeSeconds))
 	case *c.yes && *c.format == cli.JSON: // the result has the plan
 		return nil
 	case !*c.yes && c.env.Interactive:

@@ -90,7 +90,7 @@ func newEngine(s *shared) *engine {
 	e.fsm = &fsm{
 		log: s.store.Log(), topics: s.topics, cluster: s.clusterID(), fail: s.store.Fail, onApplied: e.onApplied, m: machine.New(),
 		checkpointEntries: s.cfg.CheckpointEntries, checkpointBytes: s.cfg.CheckpointBytes,
-		onCompared: e.detector.Compared, probe: s.probe, isCaughtUp: e.ready.Load,
+		onCompared: e.detector.Compared, probe: s.probe, isCaughtUp: e.ready.Load, clock: s.clock,
 	}
 	e.fsm.result.Touched = make(map[record.Consumer]struct{})
 	if s.probe != nil && s.probe.OnMachine != nil {

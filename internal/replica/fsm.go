@@ -6,9 +6,11 @@ import (
 	"io"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/logd-io/logd/internal/base/clock"
 	"github.com/logd-io/logd/internal/replica/consensus/divergence"
 	"github.com/logd-io/logd/internal/replica/consensus/raftstore"
 	"github.com/logd-io/logd/internal/replica/leader/batcher"
@@ -29,6 +31,7 @@ type fsm struct {
 	isCaughtUp func() bool   // reports whether the node has caught up, so that applied entries are its own cluster's; nil: never
 	fail       func(error)   // does not return
 	onApplied  func(dueWork) // called with mu held after every batch; it may yield, but must not block
+	clock      *clock.Guard
 
 	checkpointEntries, checkpointBytes uint64
 
@@ -37,6 +40,7 @@ type fsm struct {
 	result      machine.Result   // the result of one ApplyBatch, reused; guarded by mu
 	ckpt        progress         // at the newest checkpoint; guarded by mu
 	pending     progress         // at the checkpoint being taken; guarded by mu
+	pause       entry.Pause      // what the clock has; guarded by mu
 	applied     atomic.Uint64
 	isSaved     atomic.Bool                   // the restore point lacks nothing
 	notes       divergence.Notes              // guarded by mu
@@ -134,6 +138,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	update.Accepted = f.result.Accepted
 	update.IDs = append(update.IDs, f.result.TouchedTopics...)
 	f.result.TouchedTopics = f.result.TouchedTopics[:0]
+	f.showPause(f.m)
 	// The catalog comes before the log. A reader would otherwise find records of which no topic knows.
 	f.topics.Stage(f.m, update)
 	if len(f.result.Accepted) > 0 {
@@ -207,6 +212,14 @@ func (f *fsm) markCheckpointed() {
 	f.ckpt = f.pending
 }
 
+// showPause precedes the catalog's update, so that retention sees no restored record without its pause. mu is held.
+func (f *fsm) showPause(m *machine.Machine) {
+	if p := m.Summary().Pause; p != f.pause {
+		f.pause = p
+		f.clock.SetPause(time.Unix(0, p.From), time.Unix(0, p.To))
+	}
+}
+
 // Restore implements raft.FSM. It rewinds the offset index to the restored state. The index grows again as Raft replays
 // the entries after the checkpoint.
 func (f *fsm) Restore(r io.ReadCloser) error {
@@ -222,6 +235,7 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	}
 	f.log.SetCommitted(m.Applied)
 	f.log.SetLowest(max(uint64(m.LogFloor()), f.log.Start().Offset))
+	f.showPause(m)
 	f.topics.Load(m)
 	f.m = m
 	f.notes = divergence.Notes{}

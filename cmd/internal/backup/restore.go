@@ -139,12 +139,11 @@ type Restored struct {
 	Next    record.Offset `json:"next_offset"`
 	JumpTo  record.Offset `json:"next_offsets_from,omitempty"`
 	Contents
-	Expired map[string]uint64 `json:"-"` // by topic: the records that retention deletes at the first start
 }
 
 // Restore makes a data directory from a backup. After an error, no node starts in it.
 func Restore(ctx context.Context, r io.Reader, o RestoreOptions) (Restored, error) {
-	im := offline.Import{FS: vfs.OS{}, Home: o.DataDir, Dir: datadir.Subdir, Name: o.Name, WithoutAges: o.WithoutAges, JumpTo: o.JumpTo, Now: time.Now()}
+	im := offline.Import{FS: vfs.OS{}, Home: o.DataDir, Dir: datadir.Subdir, Name: o.Name, WithoutAges: o.WithoutAges, JumpTo: o.JumpTo}
 	im.Progress = func(records uint64) error {
 		o.Progress(records)
 		return context.Cause(ctx)
@@ -154,5 +153,5 @@ func Restore(ctx context.Context, r io.Reader, o RestoreOptions) (Restored, erro
 		return Restored{}, err
 	}
 	d := export.Default(made.Topics)
-	return Restored{o.DataDir, made.NodeID, made.Cluster, d.First, d.Next, o.JumpTo, NewContents(made.Topics, made.Consumers, made.Records), made.Expired}, nil
+	return Restored{o.DataDir, made.NodeID, made.Cluster, d.First, d.Next, o.JumpTo, NewContents(made.Topics, made.Consumers, made.Records)}, nil
 }

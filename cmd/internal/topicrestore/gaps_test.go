@@ -415,6 +415,7 @@ func TestGapsSurviveEveryWayToANewCluster(t *testing.T) {
 		t.Logf("jump %d", i)
 		g.ends = append(g.ends, g.describe("plain").GetNext())
 		jump()
+		g.checkLostTopic(fmt.Sprint("late-", i))
 		g.check()
 		g.write()
 		g.check()

@@ -46,6 +46,7 @@ type Guard struct {
 	isLeader  bool
 	isTrusted bool
 	waitUntil time.Time
+	pause     Gap
 }
 
 // New returns a Guard that knows no voters yet.
@@ -166,7 +167,20 @@ func (g *Guard) lacksReadings() bool {
 // goesByHistory reports whether nothing but its past can contradict the clock.
 func (g *Guard) goesByHistory() bool { return g.voters.isAlone() && !g.isTrusted }
 
+// SetPause leaves the time from a backup to its restore out of all ages. Unlike a gap of the clock, it counts with any number of voters.
+func (g *Guard) SetPause(from, to time.Time) {
+	g.lock()
+	defer g.mu.Unlock()
+	g.pause = Gap{From: from, To: to}
+}
+
 func (g *Guard) current() Time {
+	t := g.likeliest()
+	t.pause = g.pause
+	return t
+}
+
+func (g *Guard) likeliest() Time {
 	wall := g.own.wall
 	switch {
 	case g.goesByHistory():

@@ -35,6 +35,9 @@ func (g *Guard) Status(age time.Duration) string {
 		return rounded(g.skew()) + " ahead of the majority, whose time this node uses"
 	case g.skew() < 0:
 		return rounded(-g.skew()) + " behind the majority, whose time this node uses"
+	case age > 0 && t.paused(age) > gap.Length():
+		return fmt.Sprintf("deletions by age are delayed by up to %s until %s, after a restore",
+			rounded(min(t.paused(age), age)), t.pause.To.Add(age).UTC().Format(time.RFC3339))
 	case age > 0 && gap.Length() > 0:
 		return fmt.Sprintf("deletions by age are delayed by up to %s until %s, after a stop or a jump of the clock; retain.trust_clock ends that",
 			rounded(min(gap.Length(), age)), gap.To.Add(age).UTC().Format(time.RFC3339))

@@ -18,7 +18,8 @@ type Time struct {
 	// IsInDoubt pauses all deletions by age.
 	IsInDoubt bool
 
-	gaps []Gap
+	gaps  []Gap
+	pause Gap // see Guard.SetPause
 }
 
 // beforeAll is the earliest time that a stamp can hold.
@@ -34,7 +35,17 @@ func (t Time) Cutoff(age time.Duration) time.Time {
 }
 
 // WithoutGap returns the time up to which an age counts.
-func (t Time) WithoutGap(age time.Duration) time.Time { return t.Now.Add(-t.LongestGap(age).Length()) }
+func (t Time) WithoutGap(age time.Duration) time.Time {
+	return t.Now.Add(-max(t.LongestGap(age).Length(), t.paused(age)))
+}
+
+// paused returns by how much a restore delays deletions by an age. One age after it, all that it has brought back is due anyway.
+func (t Time) paused(age time.Duration) time.Duration {
+	if t.Now.Sub(t.pause.To) > age {
+		return 0
+	}
+	return t.pause.Length()
+}
 
 // LongestGap returns the gap that delays deletions by an age, or the zero Gap.
 func (t Time) LongestGap(age time.Duration) (longest Gap) {

@@ -45,7 +45,7 @@ type Selection struct {
 	AcceptDamage bool
 
 	withLetters bool  // Topic also selects its dead letters
-	madeAt      int64 // the time for the header; 0: now
+	madeAt      int64 // the time for the header; 0: that of the last entry
 }
 
 // has reports whether the export has the records of the named row.
@@ -239,9 +239,21 @@ func (x *exporter) findFirst(from record.Offset) error {
 
 var errLacksRecords = errors.New("the entries lack records that a checkpoint counts; logd inspect verify says more")
 
+// lastEntryTime returns the time up to which the export is complete, or 0 if that is unknown. The node may have stopped long ago,
+// and a restore goes by that time for ages and for the erasures that the file lacks.
+func (x *exporter) lastEntryTime() (at int64) {
+	_ = x.node.Store.Log.Frames(x.Through, func(f *commitlog.Frame) error { // the export itself reports corruption
+		if f.Index == x.Through && !f.Damaged {
+			at = f.AppendedAt
+		}
+		return errStopWalk
+	})
+	return at
+}
+
 func (x *exporter) write(w io.Writer) error {
 	header := export.NewHeader(x.node.Cluster, export.Join(x.Topics, x.needed), x.Consumers...)
-	header.MadeAt = cmp.Or(x.selection.madeAt, header.MadeAt)
+	header.MadeAt = cmp.Or(x.selection.madeAt, x.lastEntryTime(), header.MadeAt)
 	out, err := export.NewWriter(w, header)
 	if err != nil {
 		return err

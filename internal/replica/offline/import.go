@@ -44,7 +44,6 @@ type Import struct {
 	WithoutAges bool
 	// JumpTo is the record.JumpTarget at which the topics continue; 0: where the export ends.
 	JumpTo       record.Offset
-	Now          time.Time                  // for ImportResult.Expired
 	Progress     func(records uint64) error // receives the number of records read; an error ends the import; may be nil
 	SegmentBytes int64                      // 0: the log's default
 }
@@ -56,7 +55,6 @@ type ImportResult struct {
 	Topics    []export.Topic
 	Consumers []export.Consumer
 	Records   uint64
-	Expired   map[string]uint64 // by topic: how many records are older than the topic's retention age
 }
 
 // Run creates the data directory for the only node of a new cluster. The records of the export keep their
@@ -83,7 +81,6 @@ func (im Import) Run(from io.Reader) (out ImportResult, err error) {
 		return out, err
 	}
 	out.Cluster = im.Cluster
-	ages := map[string]time.Duration{}
 	for i := range x.Header.Topics {
 		t := &x.Header.Topics[i]
 		if im.WithoutAges {
@@ -91,11 +88,7 @@ func (im Import) Run(from io.Reader) (out ImportResult, err error) {
 			t.Config.RetainAge = 0
 			t.KafkaSettings = kafkaconf.FollowWithFactor(t.KafkaSettings, saved, t.Config)
 		}
-		if !t.Config.KeepUnfinished { // otherwise only finished jobs expire
-			ages[t.Name] = t.Config.RetainAge
-		}
 	}
-	out.Expired = map[string]uint64{}
 	dir := path.Join(im.Home, im.Dir)
 	if err := im.FS.MkdirAll(dir); err != nil {
 		return out, fmt.Errorf("create %s: %w", dir, err)
@@ -116,7 +109,7 @@ func (im Import) Run(from io.Reader) (out ImportResult, err error) {
 	}
 	err = runGuarded(func(fail func(error)) error {
 		return withStore(raftstore.Options{FS: im.FS, Dir: dir, SegmentBytes: im.SegmentBytes, OnFatal: fail}, func(s *raftstore.Store) error {
-			i := &importer{im: im, store: s, x: x, ages: ages, expired: out.Expired, filled: map[string]record.Offset{}, topics: map[string]export.Topic{}}
+			i := &importer{im: im, store: s, x: x, filled: map[string]record.Offset{}, topics: map[string]export.Topic{}}
 			return i.run(out.NodeID)
 		})
 	})
@@ -141,11 +134,9 @@ type importer struct {
 	result machine.Result // the result of one flush, reused
 	config raft.Configuration
 
-	ages    map[string]time.Duration // by topic
-	expired map[string]uint64        // ImportResult.Expired
-	filled  map[string]record.Offset // the next offset of each topic with pinned records or gaps
-	topics  map[string]export.Topic  // by name
-	newest  int64                    // the time of the last batch
+	filled map[string]record.Offset // the next offset of each topic with pinned records or gaps
+	topics map[string]export.Topic  // by name
+	newest int64                    // the time of the last batch
 
 	data    []byte // batches of the entry being gathered
 	batches int
@@ -341,8 +332,6 @@ func (i *importer) add(b *export.Batch) error {
 		part.Conditional = true
 		part.Expected = b.FirstOffset
 		b.Timestamp = cmp.Or(b.Timestamp, i.x.Header.MadeAt)
-	} else if age := i.ages[b.Topic]; age > 0 && i.im.Now.Sub(time.Unix(0, b.Timestamp)) > age && b.FirstOffset >= t.Floor {
-		i.expired[b.Topic] += uint64(b.Count) // the records below the floor are pinned, and stay
 	}
 	i.newest = b.Timestamp
 	if _, maySkip := i.filled[b.Topic]; maySkip {

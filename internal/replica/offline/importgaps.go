@@ -1,6 +1,8 @@
 package offline
 
 import (
+	"time"
+
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/wire/record"
 )
@@ -44,8 +46,9 @@ func (i *importer) skipToEnds() (err error) {
 
 // jump follows the consumers, so that those at the end of a topic pass its gap.
 func (i *importer) jump() error {
-	if i.im.JumpTo == 0 {
+	j := entry.Jump{To: i.im.JumpTo, Pause: pauseSince(time.Unix(0, i.x.Header.MadeAt))}
+	if j == (entry.Jump{}) {
 		return nil
 	}
-	return i.append(entry.AppendGap(entry.Jump{To: i.im.JumpTo}))
+	return i.append(entry.AppendGap(j))
 }

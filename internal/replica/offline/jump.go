@@ -4,16 +4,25 @@ import (
 	"errors"
 	"time"
 
+	"github.com/logd-io/logd/internal/base/clock"
 	"github.com/logd-io/logd/internal/replica/export"
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/machine"
-	"github.com/logd-io/logd/internal/wire/record"
 )
 
-// jumpEntries returns the entries that make the topics of m continue at a record.JumpTarget, or none for 0. Gaps need format 6.
-// The new cluster has no other member yet that could object to the switch.
-func jumpEntries(m *machine.Machine, to record.Offset) (entries [][]byte) {
-	if to == 0 {
+// pauseSince returns the pause of a restore that ends now. It is zero if the source is recent, or its time unknown.
+func pauseSince(source time.Time) entry.Pause {
+	now := time.Now()
+	if source.IsZero() || now.Sub(source) <= clock.Tolerance {
+		return entry.Pause{}
+	}
+	return entry.Pause{From: source.UnixNano(), To: now.UnixNano()}
+}
+
+// jumpEntries returns the entries that apply j to all topics of m, or none if it is zero. They need format 6. The new cluster has
+// no other member yet that could object to the switch, but a planned move keeps its format.
+func jumpEntries(m *machine.Machine, j entry.Jump) (entries [][]byte) {
+	if j == (entry.Jump{}) || j.To == 0 && m.Format() < entry.Format6 {
 		return nil
 	}
 	if m.Format() < entry.Format6 {
@@ -23,7 +32,7 @@ func jumpEntries(m *machine.Machine, to record.Offset) (entries [][]byte) {
 		}
 		entries = append(entries, entry.SwitchFormat(entry.Format6, limits, time.Now().UnixNano()))
 	}
-	return append(entries, entry.AppendGap(entry.Jump{To: to}))
+	return append(entries, entry.AppendGap(j))
 }
 
 // jumpAfterLog is jumpEntries for the state at the end of the node's log.
@@ -39,5 +48,5 @@ func (o *Node) jumpAfterLog() ([][]byte, error) {
 	if m == nil || err != nil && !errors.As(err, new(corruptionError)) {
 		return nil, err
 	}
-	return jumpEntries(m, o.JumpTo), nil
+	return jumpEntries(m, entry.Jump{To: o.JumpTo}), nil
 }

@@ -308,7 +308,7 @@ func (r *restorer) beginCluster(ctx context.Context) error {
 	if r.m.Cluster != r.Cluster {                               // otherwise an interrupted run has published this point
 		entries = append(entries, entry.ReplaceCluster(r.m.Cluster, r.Cluster))
 	}
-	entries = append(entries, jumpEntries(r.m, r.JumpTo)...)
+	entries = append(entries, jumpEntries(r.m, entry.Jump{To: r.JumpTo, Pause: pauseSince(r.out.Time)})...)
 	state := manifest.Bucket{Term: r.term}
 	if r.To != nil { // it names no point, so the first leader makes one with a current time
 		state.Tokens = rand.Text()

@@ -110,7 +110,7 @@ func (o *Node) RebuildFrom(s *Salvage, t *datadir.Task, report string) error {
 		h.runs = m.Manifest().Runs
 		entries = append(entries, entry.SetBucket(&h.state))
 	}
-	if err := (&restorer{m: m, term: t.Term}).apply(append(entries, jumpEntries(m, o.JumpTo)...)...); err != nil {
+	if err := (&restorer{m: m, term: t.Term}).apply(append(entries, jumpEntries(m, entry.Jump{To: o.JumpTo})...)...); err != nil {
 		return err
 	}
 	// The task makes Open read the copy. Without it, a crash in replaceLog would leave a node that starts without its

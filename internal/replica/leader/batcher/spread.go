@@ -137,6 +137,7 @@ func (b *Batch) maxPieces(p *record.Part) int {
 type piece struct {
 	partition uint32
 	count     record.Offset
+	records   []byte // only for a restored part
 }
 
 // unlocatedPart is a retried part of which the machine knows only the position.
@@ -146,6 +147,9 @@ type unlocatedPart struct {
 	topic    string
 	position record.Position
 	pieces   []piece
+
+	isRestored bool          // the position is void
+	first      record.Offset // of the first piece of a restored part
 }
 
 // spreadResult returns the result of part i, which is in the log. Its group is [from, to), and base is as for decide.
@@ -162,18 +166,24 @@ func (p *PendingBatch) spreadResult(from, to, i int, o machine.PartOutcome, base
 	}
 	r := PartResult{Locations: make([]record.Location, 0, part.Count), Duplicate: o.Verdict != machine.Accepted, Resent: o.Verdict == machine.Repeated}
 	counts := make(map[int]record.Offset)
-	for partition := range p.batch.spreadOf(from, o.Spread.Partitions).Assign(part.Records) {
+	records := make(map[int][]byte)
+	for partition, rec := range p.batch.spreadOf(from, o.Spread.Partitions).Assign(part.Records) {
+		if o.Spread.IsRestored {
+			records[partition] = append(records[partition], rec...)
+		}
 		r.Locations = append(r.Locations, record.Location{Partition: uint32(partition), Offset: base + counts[partition]})
 		counts[partition]++
 	}
 	pieces := make([]piece, 0, len(counts))
 	for _, partition := range slices.Sorted(maps.Keys(counts)) {
-		pieces = append(pieces, piece{uint32(partition), counts[partition]})
+		pieces = append(pieces, piece{uint32(partition), counts[partition], records[partition]})
 	}
 	switch len(o.Spread.Offsets) {
 	case 0:
 		// Reading a pack for each piece here would delay the responses of all writers.
-		p.unlocated = append(p.unlocated, unlocatedPart{index: i, from: from, to: to, topic: part.Topic, position: o.Position, pieces: pieces})
+		p.unlocated = append(p.unlocated, unlocatedPart{
+			index: i, from: from, to: to, topic: part.Topic, position: o.Position, pieces: pieces, isRestored: o.Spread.IsRestored, first: o.Offset,
+		})
 	case len(pieces):
 		addOffsets(&r, pieces, o.Spread.Offsets)
 	default:
@@ -199,7 +209,7 @@ func (p *PendingBatch) locateSpread() {
 		if r.Err != nil {
 			continue
 		}
-		if offsets, ok := p.batcher.locatePieces(u.topic, u.position, u.pieces); ok {
+		if offsets, ok := p.batcher.locatePieces(&u); ok {
 			addOffsets(r, u.pieces, offsets)
 			continue
 		}
@@ -209,18 +219,22 @@ func (p *PendingBatch) locateSpread() {
 	}
 }
 
-// locatePieces returns the offsets of the pieces of a part that begins at a position. It goes on after a failure, so that one
-// attempt asks the bucket for all that the next one needs.
-func (b *Batcher) locatePieces(topic string, at record.Position, pieces []piece) (offsets []record.Offset, ok bool) {
-	for _, x := range pieces {
+// locatePieces returns the offsets of the pieces of a part. It goes on after a failure, so that one attempt asks the bucket for
+// all that the next one needs.
+func (b *Batcher) locatePieces(u *unlocatedPart) (offsets []record.Offset, ok bool) {
+	if u.isRestored {
+		return b.locateRestored(u)
+	}
+	at := u.position
+	for _, x := range u.pieces {
 		offset, isFound := b.loggedOffset(at)
 		if !isFound {
-			offset, isFound = b.cfg.Topics.Records.PieceOffset(record.RowName(topic, int(x.partition)), at, x.count)
+			offset, isFound = b.cfg.Topics.Records.PieceOffset(record.RowName(u.topic, int(x.partition)), at, x.count)
 		}
 		if isFound {
 			offsets = append(offsets, offset)
 		}
 		at += record.Position(x.count)
 	}
-	return offsets, len(offsets) == len(pieces)
+	return offsets, len(offsets) == len(u.pieces)
 }

@@ -2,6 +2,7 @@ package entry
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/logd-io/logd/internal/replica/state/row"
 	"github.com/logd-io/logd/internal/wire/record"
@@ -21,15 +22,30 @@ const (
 type Jump struct {
 	// Topic names the one partition that continues at To. Without it, To is a record.JumpTarget for all but a mirror's copies.
 	Topic string
-	To    record.Offset
+	To    record.Offset // 0: the entry has only a Pause
+	Pause Pause
+}
+
+// Pause is the time from a backup or a restore point to its restore, in unix ns. It does not count towards any age, or an old
+// backup would lose its records as soon as they are back.
+type Pause struct{ From, To int64 }
+
+// Fields is the stored form of p.
+func (p *Pause) Fields(c *row.Codec) {
+	row.Int(c, 1, &p.From)
+	row.Int(c, 2, &p.To)
 }
 
 func (j *Jump) fields(c *row.Codec) {
 	c.String(1, &j.Topic)
 	row.Int(c, 2, &j.To)
+	row.Message(c, 3, &j.Pause, (*Pause).Fields)
 }
 
 func (j *Jump) String() string {
+	if j.To == 0 {
+		return fmt.Sprintf("leave %s before the restore out of all ages", time.Duration(j.Pause.To-j.Pause.From).Round(time.Second))
+	}
 	if j.Topic == "" {
 		return fmt.Sprintf("continue all topics at offset %d", j.To)
 	}
@@ -43,7 +59,7 @@ func AppendGap(j Jump) []byte {
 
 func decodeJump(body []byte) (Control, error) {
 	j := new(Jump)
-	if err := row.Read(body, j, (*Jump).fields); err != nil || j.To == 0 || j.To > record.MaxGapEnd {
+	if err := row.Read(body, j, (*Jump).fields); err != nil || j.To == 0 && j.Pause == (Pause{}) || j.To > record.MaxGapEnd {
 		return Control{}, fmt.Errorf("%w: control entry of type %d", ErrMalformed, controlJump)
 	}
 	return Control{Jump: j}, nil

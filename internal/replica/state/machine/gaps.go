@@ -121,6 +121,12 @@ func (s *topics) finishGaps(c *Consumer) {
 
 // jump returns the verdict on j, and carries it out.
 func (m *Machine) jump(j *entry.Jump, result *Result) Verdict {
+	if j.Pause != (entry.Pause{}) {
+		m.topics.Pause = j.Pause
+	}
+	if j.To == 0 {
+		return Accepted
+	}
 	if j.Topic == "" {
 		m.jumpAll(j.To, result)
 		return Accepted
@@ -143,6 +149,33 @@ func (m *Machine) jumpAll(target record.Offset, result *Result) {
 	}
 	s.Jumps++
 	s.owesJump = false
+	s.noteLostTopics(target, m.Applied)
+}
+
+// lostTopics covers the topics and partitions that a jump has missed, since their creation is lost too. Nobody knows their names.
+type lostTopics struct {
+	next  record.Offset // none of them has given out this offset, or a higher one
+	index uint64        // of the entry that has jumped
+}
+
+func (s *topics) noteLostTopics(target record.Offset, index uint64) {
+	s.lost = lostTopics{next: max(s.lost.next, target), index: index}
+}
+
+// firstOffset returns the offset of the first record in a partition that is created now.
+func (s *topics) firstOffset(name string) record.Offset {
+	former := s.formerEnds.Get(name)
+	if former == nil && s.lost.next == 0 || s.checkWritable(name) != Accepted { // a copy has its source's offsets
+		return 0
+	}
+	var first record.Offset
+	if former == nil || former.index < s.lost.index { // after a deletion since the jump, the name begins anew
+		first = s.lost.next
+	}
+	if former != nil && s.belongsToRestored(name) {
+		first = max(first, former.after(0))
+	}
+	return first
 }
 
 // ForcedTerms is how many terms a vote skips that was forced at a loss. Elections would take months to rise half as far.

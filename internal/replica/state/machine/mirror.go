@@ -217,6 +217,9 @@ func (m *Machine) changeLink(old Link, link int, c *entry.MirrorChange, result *
 		if l.IsRestore && s.Format >= entry.Format6 {
 			m.renewRestoredGroups(l.Patterns[0], result)
 		}
+		if !l.IsRestore && c.JumpTo != 0 {
+			s.noteLostTopics(c.JumpTo, m.Applied)
+		}
 	}
 	s.charge(0, usage{bytes: addedBytes})
 	s.setLink(link, l)
@@ -459,6 +462,9 @@ func (m *Machine) startTopic(c *entry.TopicChange) Verdict {
 			return v
 		}
 		t = s.create(c.Name, 0, c.Time)
+		if c.First > 0 { // the operator's offset replaces a gap
+			t.Next, t.Past = 0, nil
+		}
 	case t.HasRecords() || t.HasPins() || t.Next > c.First:
 		return NotEmpty
 	}

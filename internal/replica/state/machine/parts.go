@@ -240,7 +240,16 @@ func (m *Machine) judgeRows(b *entry.Batch, group []record.Part, out []PartOutco
 			created = created.plus(topicUsage(p.Topic))
 			v = m.admit(created, b.Creator, b.Timestamp)
 		}
-		if v == Accepted && p.Conditional && !t.meets(p.Expected, next) {
+		var finalGap record.Offset // its length
+		if t != nil {
+			finalGap = t.Next - t.finalGapStart()
+		} else if v == Accepted {
+			finalGap = s.firstOffset(p.Topic)
+			next += finalGap
+		}
+		// The start of a final gap will do, since no record follows what its producer has seen. An offset inside the gap rests on
+		// a lost record.
+		if v == Accepted && p.Conditional && p.Expected != next && p.Expected != next-finalGap {
 			v = Conflict
 		}
 		if v == Accepted && p.NeedsKeys() {
@@ -264,12 +273,6 @@ func (m *Machine) judgeRows(b *entry.Batch, group []record.Part, out []PartOutco
 		}
 	}
 	return PartOutcome{}
-}
-
-// meets reports whether a part that would get the offset next in t, which may be nil, has the expected one. The start of a final
-// gap will do, since no record follows what its producer has seen. An offset inside the gap rests on a lost record.
-func (t *Topic) meets(expected, next record.Offset) bool {
-	return expected == next || t != nil && expected == next-(t.Next-t.finalGapStart())
 }
 
 // FindDuplicates returns an outcome for each part of the group b.Parts[from:to]: that of FindKey, if the machine knows the

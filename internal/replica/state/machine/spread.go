@@ -16,6 +16,9 @@ import (
 type SpreadOutcome struct {
 	Partitions uint16          // the count by which it went; 1: all records are in partition 0
 	Offsets    []record.Offset // of each piece; nil: the leader finds them by PartOutcome.Position
+	// IsRestored says that a restore has given the pieces other positions. The leader finds them by PartOutcome.Offset, which is
+	// that of the first piece.
+	IsRestored bool
 }
 
 func inFirstPartition(offset record.Offset) *SpreadOutcome {
@@ -71,7 +74,7 @@ func (m *Machine) judgePieces(b *entry.Batch, group []record.Part, out []PartOut
 		case !group[i].IsSpread():
 			out[i] = o
 		case n == 0 || partOf[n-1] != i:
-			out[i] = PartOutcome{Offset: o.Offset, Spread: &SpreadOutcome{group[i].Spread.Partitions, []record.Offset{o.Offset}}}
+			out[i] = PartOutcome{Offset: o.Offset, Spread: &SpreadOutcome{Partitions: group[i].Spread.Partitions, Offsets: []record.Offset{o.Offset}}}
 		default:
 			out[i].Spread.Offsets = append(out[i].Spread.Offsets, o.Offset)
 		}
@@ -105,6 +108,10 @@ func (m *Machine) repeatedSpread(first rememberedBatch, i int, p *record.Part, d
 // In place of an offset, the row has these bits:
 //
 //	the offset of its only piece, or else its position 53 | is a position 1 | count of partitions 10
+//
+// A position does not outlast the topic's restore. So from format 6 on, a part with several pieces has a second row:
+//
+//	the offset of its first piece 53 | 0 | the partition of that piece 10
 const (
 	spreadHasPosition = 1 << 10
 	spreadCountMask   = spreadHasPosition - 1
@@ -117,6 +124,19 @@ func spreadID(id record.Key) record.Key {
 	le := binary.LittleEndian
 	le.PutUint64(id[8:], le.Uint64(id[8:])^mix(1, 0))
 	return id
+}
+
+// firstPieceID is spreadID for the second row.
+func firstPieceID(id record.Key) record.Key {
+	le := binary.LittleEndian
+	le.PutUint64(id[8:], le.Uint64(id[8:])^mix(2, 0))
+	return id
+}
+
+// findFirstPiece returns where the part with a request id begins, if it has several pieces.
+func (m *Machine) findFirstPiece(id record.Key) (partition int, _ record.Offset, known bool) {
+	o, known := m.FindKey(firstPieceID(id), 0)
+	return int(o.Offset & spreadCountMask), o.Offset >> spreadShift, known
 }
 
 // rememberSpread adds the request id, if any, of the spread part i. Its group begins at the part from.
@@ -132,6 +152,14 @@ func (m *Machine) rememberSpread(b *entry.Batch, from, i int, at record.Position
 		where = offsets[0] << spreadShift
 	}
 	m.rememberID(spreadID(id), where|record.Offset(p.Spread.Partitions), b, i)
+	if len(offsets) < 2 || offsets[0] > maxSpreadOffset || m.Format() < entry.Format6 {
+		return
+	}
+	for _, piece := range p.Pieces {
+		_, partition, _ := record.SplitPartition(piece.Topic)
+		m.rememberID(firstPieceID(id), offsets[0]<<spreadShift|record.Offset(partition), b, i)
+		break
+	}
 }
 
 // findPart is FindKey for group[i], a part for t, however many partitions t had at the first attempt.

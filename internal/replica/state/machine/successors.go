@@ -77,7 +77,7 @@ func (m *Machine) succeed(t *Topic, c *entry.MirrorChange, result *Result) {
 	}
 	next := t.Next
 	if former != nil {
-		next = former.after(t)
+		next = former.after(t.Next)
 	}
 	if !isKnown && c.JumpTo != 0 {
 		next = max(next, record.AfterJump(t.Next, c.JumpTo))
@@ -85,32 +85,36 @@ func (m *Machine) succeed(t *Topic, c *entry.MirrorChange, result *Result) {
 	m.skipTo(t, next, result)
 }
 
-// after returns where t continues. A gap ends one past the former end, so that a reader at that end stands inside it, and differs
-// from one that has passed it.
-func (e *formerEnd) after(t *Topic) record.Offset {
-	if e.next <= t.Next {
-		return t.Next
+// after returns where a successor continues whose records end at next. A gap ends one past the former end, so that a reader at that
+// end stands inside it, and differs from one that has passed it.
+func (e *formerEnd) after(next record.Offset) record.Offset {
+	if e.next <= next {
+		return next
 	}
 	return e.next + 1
 }
 
-// continueRestored follows the creation of t. A restored topic may get partitions and dead letters back that its backup lacked.
-func (s *topics) continueRestored(t *Topic) {
-	former := s.formerEnds.Get(t.Name)
-	if former == nil {
-		return
-	}
-	first := s.byName(erasedName(t.Name))
-	if first != nil && first.Origin.Promoted && s.links[first.Origin.Link].IsRestore && s.checkWritable(t.Name) == Accepted {
-		s.appendGap(t, former.after(t), 0)
-	}
+// belongsToRestored reports whether the name is that of a partition or of dead letters of a restored topic, whose backup may have
+// lacked them.
+func (s *topics) belongsToRestored(name string) bool {
+	first := s.byName(erasedName(name))
+	return first != nil && first.Origin.Promoted && s.links[first.Origin.Link].IsRestore
 }
 
 // findInFormer is findPart for the request ids of the partitions that t has replaced. An id holds only if t has its records.
 func (m *Machine) findInFormer(t *Topic, group []record.Part, i int, digest uint32) (_ PartOutcome, known bool) {
 	for _, former := range slices.Backward(t.FormerIDs()) {
 		id := requestIDIn(&Topic{ID: former, Name: t.Name}, group, i)
-		if o, known := m.findID(t, id, group, i, digest); known && m.topics.hasRestored(t, &group[i], o) {
+		o, known := m.findID(t, id, group, i, digest)
+		switch {
+		case !known:
+		case o.Spread != nil && o.Spread.Offsets == nil: // its position says nothing in t
+			if partition, offset, ok := m.findFirstPiece(id); ok && m.topics.byName(record.RowName(t.Name, partition)).isBack(offset, 1) {
+				o.Offset = offset
+				o.Spread.IsRestored = true
+				return o, true
+			}
+		case m.topics.hasRestored(t, &group[i], o):
 			return o, true
 		}
 	}
@@ -120,16 +124,20 @@ func (m *Machine) findInFormer(t *Topic, group []record.Part, i int, digest uint
 // hasRestored reports whether a restore has certainly brought back the records of p, which o locates in a predecessor of t.
 func (s *topics) hasRestored(t *Topic, p *record.Part, o PartOutcome) bool {
 	if o.Spread != nil && o.Spread.Partitions > 1 {
-		// For several pieces, the id has only a position, which says nothing in t. For one, only p tells its partition.
-		if len(o.Spread.Offsets) != 1 || !p.IsSpread() || p.Spread.Partitions != o.Spread.Partitions {
+		if !p.IsSpread() || p.Spread.Partitions != o.Spread.Partitions { // only p tells the partition of its one piece
 			return false
 		}
 		for _, piece := range p.Pieces {
 			t = s.byName(piece.Topic)
 		}
 	}
-	end := o.Offset + record.Offset(p.Count)
-	return t != nil && end <= t.Origin.Until && t.Gaps().Within(o.Offset, end) == nil
+	return t.isBack(o.Offset, p.Count)
+}
+
+// isBack reports whether the restore of t, which may be nil, has brought back count offsets from first on.
+func (t *Topic) isBack(first record.Offset, count uint32) bool {
+	end := first + record.Offset(count)
+	return t != nil && end <= t.Origin.Until && t.Gaps().Within(first, end) == nil
 }
 
 // renewRestoredGroups follows the promotion of a restore. The returning offsets of a group would otherwise expire by the time

@@ -188,6 +188,9 @@ func (s *topics) fields(c *row.Codec) {
 	row.Int(c, 12, &s.erased.forgottenUntil)
 	row.Int(c, 40, &s.Jumps)
 	c.Bool(41, &s.owesJump)
+	row.Int(c, 42, &s.lost.next)
+	row.Int(c, 43, &s.lost.index)
+	row.Message(c, 44, &s.Pause, (*entry.Pause).Fields)
 }
 
 func (l *Link) fields(c *row.Codec) {

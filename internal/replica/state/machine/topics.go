@@ -80,7 +80,8 @@ type Summary struct {
 	StateBytes int    // what topics, cursors and queues may take in a checkpoint of format 2
 	JobRows    int
 	Outcomes   Outcomes
-	Jumps      uint64 // how often all topics have jumped; see entry.Jump
+	Jumps      uint64      // how often all topics have jumped; see entry.Jump
+	Pause      entry.Pause // of the restore that has made this cluster
 }
 
 // deletion remembers a deleted name.
@@ -113,6 +114,7 @@ type topics struct {
 	erased       lastErasures                    // empty before format 5
 	formerEnds   *table.Table[string, formerEnd] // empty before format 6
 	owesJump     bool                            // a forced vote may have lost records, and the topics have yet to jump
+	lost         lostTopics                      // zero until the topics have jumped
 	// unnoted names the topics whose HasQueues or HasDeadJobs may be outdated. It is empty between entries.
 	unnoted []string
 	changed uint64 // with a bucket, the last entry that a restore point should have
@@ -219,7 +221,7 @@ func (s *topics) create(name string, creator uint64, now int64) *Topic {
 	s.NextID++
 	s.Changes++
 	s.index(t)
-	s.continueRestored(t)
+	s.appendGap(t, s.firstOffset(name), 0)
 	s.deleted = slices.DeleteFunc(s.deleted, func(d deletion) bool { return d.name == name })
 	if creator != 0 && !isPartition(name) {
 		s.created = s.createdInMinute(now) + 1
