@@ -6,8 +6,8 @@
 x-hardened: &hardened
   restart: unless-stopped
   stop_grace_period: 45s # longer than drain_timeout
-  # The image's user is 65532, which owns the volumes. The programs write only to a node's
-  # volume, so the containers have no /tmp.
+  # The image's user is 65532, which owns the volumes. The programs write only to their
+  # volumes, so the containers have no /tmp.
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
@@ -63,6 +63,7 @@ services:
     mem_limit: 256m
     network_mode: service:shop-network
     environment:
+      LOGPROXY_DATA_DIR: /var/lib/logd/proxy # remembers the cluster across restarts
       LOGPROXY_GOSSIP_RETRY_JOIN: node1:8401,node2:8401,node3:8401
       LOGPROXY_GOSSIP_ADVERTISE_ADDRESS: shop-gossip
       LOGPROXY_GOSSIP_KEY_FILE: /etc/logd/tls/gossip.key
@@ -73,7 +74,7 @@ services:
       LOGPROXY_LISTENER_REQUIRE_HEADER: Logd-Client # keeps out URLs that the program fetches for its users
       LOGPROXY_ADMIN_ADDRESS: 0.0.0.0:8412 # Prometheus scrapes shop-network:8412
       LOGPROXY_LOG_FORMAT: json
-    volumes: ["shop-tls:/etc/logd/tls:ro"]
+    volumes: ["shop-sidecar:/var/lib/logd", "shop-tls:/etc/logd/tls:ro"]
     healthcheck: &proxy-health
       test: [CMD, logproxy, wait, -timeout, "0"]
       interval: 5s
@@ -100,7 +101,7 @@ services:
     # The service's name can resolve to its address on clients, which the nodes cannot reach.
     # The alias exists only on their network.
     environment: { LOGPROXY_GOSSIP_ADVERTISE_ADDRESS: gateway-gossip }
-    volumes: ["gateway-tls:/etc/logd/tls:ro", "./config:/etc/logd/config:ro"]
+    volumes: ["gateway:/var/lib/logd", "gateway-tls:/etc/logd/tls:ro", "./config:/etc/logd/config:ro"]
     networks:
       cluster: { aliases: [gateway-gossip] }
       clients: {}
@@ -156,6 +157,8 @@ volumes:
   node1: {}
   node2: {}
   node3: {}
+  shop-sidecar: {}
+  gateway: {}
   # Each service gets only its own secrets. No volume holds the CA's key.
   node1-tls: {}
   node2-tls: {}

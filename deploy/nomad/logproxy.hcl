@@ -1,7 +1,8 @@
 # The logproxy of app.nomad.hcl and system.nomad.hcl. It gets its gossip address from its
 # environment, and the addresses to join from join.hcl. Nomad renders the files in /secrets.
 
-cluster = "nomad"
+cluster  = "nomad"
+data_dir = "/local/data" # remembers the cluster across restarts
 
 listener {
   address = "127.0.0.1:8410" # shared by the group's tasks (app) or by the host's programs (system)

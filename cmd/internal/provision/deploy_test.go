@@ -32,3 +32,14 @@ func TestTheSidecarsOfPodsAndJobsRequireAHeader(t *testing.T) {
 		require.Regexp(t, `(LOGPROXY_LISTENER_REQUIRE_HEADER|require_header)\W+(value: )?Logd-Client\b`, testutil.ReadFile(t, "../../../deploy/"+file), file)
 	}
 }
+
+// Without one, a restarted proxy would serve an empty cluster that has replaced its own.
+func TestOurProxiesHaveADataDir(t *testing.T) {
+	for _, file := range []string{
+		"k8s/components/sidecar/workload.yaml", "k8s/components/sidecar/cronjob.yaml", "k8s/components/gateway/logproxy.hcl",
+		"helm/logproxy/templates/_sidecar.tpl", "helm/logd/templates/_gateway.tpl", "nomad/logproxy.hcl", "nomad/batch.hcl.tmpl",
+		"docker/compose.yaml", "docker/config/proxy.hcl", "deb/logproxy.hcl",
+	} {
+		require.Regexp(t, `(LOGPROXY_DATA_DIR|data_dir)\W+(value: )?/\w`, testutil.ReadFile(t, "../../../deploy/"+file), file)
+	}
+}

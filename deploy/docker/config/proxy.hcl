@@ -2,8 +2,9 @@
 # its listener is mutual TLS; beside a program, in the same network namespace, it
 # would listen in plaintext on 127.0.0.1:8410.
 
-name    = "gateway"
-cluster = "compose"
+name     = "gateway"
+cluster  = "compose"
+data_dir = "/var/lib/logd/proxy" # remembers the cluster across restarts
 
 listener {
   address = "0.0.0.0:8410"

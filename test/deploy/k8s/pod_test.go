@@ -173,6 +173,7 @@ func (p pod) files(t *testing.T, c corev1.Container, secrets map[string]map[stri
 				require.NotNil(t, s.Secret, mount.Name)
 				secret(s.Secret.Name, s.Secret.Items, v.Projected.DefaultMode)
 			}
+		case v.EmptyDir != nil:
 		default:
 			require.Fail(t, "unexpected kind of volume", "%s of %s", mount.Name, p.name)
 		}

@@ -77,7 +77,7 @@ func TestTheComponentsAddASidecarToEveryKindOfWorkload(t *testing.T) {
 		_, hasKey := p.files(t, sidecar, manualSecrets(t, rendered(t, "sidecar")))["/etc/logproxy/secret/gossip.key"]
 		require.Equal(t, hasGossip, hasKey)
 
-		got.Spec.InitContainers, got.Spec.Volumes = got.Spec.InitContainers[1:], got.Spec.Volumes[1:]
+		got.Spec.InitContainers, got.Spec.Volumes = got.Spec.InitContainers[1:], got.Spec.Volumes[2:]
 		require.Equal(t, objectNamed[*appsv1.Deployment](t, r, "other").Spec.Template.Spec, got.Spec, "nothing else changes")
 	}
 }

@@ -204,7 +204,8 @@ func TestFilesAreMounted(t *testing.T) {
 			require.True(t, ok, path)
 		}
 		if s.node == nil {
-			require.Empty(t, s.proxy.DataDir, "a proxy has no data directory")
+			_, ok := volumeOf(c, s.proxy.DataDir)
+			require.True(t, ok, "a restarted proxy must remember its cluster")
 			return
 		}
 		volume, ok := volumeOf(c, s.node.DataDir)

@@ -1,13 +1,6 @@
-{{/* Not empty if the gateway has a jwt block, whose keys must outlast a restart of the container. */}}
-{{- define "logd.gatewayHasIssuer" -}}
-{{- if or (get .Values.gateway "serviceAccountIssuer") (regexMatch "jwt\\s+\"" (get .Values.gateway "extra")) }}true{{ end }}
-{{- end }}
-
 {{- define "logd.gatewayConfig" -}}
 cluster = {{ .Values.clusterName | quote }}
-{{- if include "logd.gatewayHasIssuer" . }}
 data_dir = "/var/lib/logproxy/data"
-{{- end }}
 
 listener {
   address = "0.0.0.0:8410"

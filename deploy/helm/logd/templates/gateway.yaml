@@ -111,15 +111,11 @@ spec:
             - name: tls
               mountPath: /etc/logproxy/tls
               readOnly: true
-            {{- if include "logd.gatewayHasIssuer" . }}
             - name: data
               mountPath: /var/lib/logproxy
-            {{- end }}
       volumes:
-        {{- if include "logd.gatewayHasIssuer" . }}
         - name: data
-          emptyDir: {}
-        {{- end }}
+          emptyDir: {medium: Memory}
         - name: config
           configMap:
             name: {{ include "logd.name" . }}-gateway

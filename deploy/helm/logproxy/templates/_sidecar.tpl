@@ -12,6 +12,7 @@ logd.io/cluster: {{ .Values.logproxy.clusterName | quote }}
 {{- $service := printf "%s.%s.svc" $v.service $v.namespace }}
 {{- $env := dict
   "LOGPROXY_CLUSTER" $v.clusterName
+  "LOGPROXY_DATA_DIR" "/var/lib/logproxy/data"
   "LOGPROXY_UPSTREAM_TLS_CA_FILE" "/etc/logproxy/secret/ca.pem"
   "LOGPROXY_UPSTREAM_TLS_CERT_FILE" "/etc/logproxy/secret/tls.pem"
   "LOGPROXY_UPSTREAM_TLS_KEY_FILE" "/etc/logproxy/secret/tls-key.pem"
@@ -64,10 +65,11 @@ logd.io/cluster: {{ .Values.logproxy.clusterName | quote }}
     failureThreshold: 6
   volumeMounts:
     - {name: logproxy, mountPath: /etc/logproxy/secret, readOnly: true}
+    - {name: logproxy-data, mountPath: /var/lib/logproxy}
   {{- pick $v "resources" "securityContext" | toYaml | nindent 2 }}
 {{- end }}
 
-{{- /* An item of volumes. */ -}}
+{{- /* Items of volumes. */ -}}
 {{- define "logproxy.volume" -}}
 {{- $v := .Values.logproxy -}}
 - name: logproxy
@@ -86,4 +88,6 @@ logd.io/cluster: {{ .Values.logproxy.clusterName | quote }}
           items:
             - {key: gossip.key, path: gossip.key}
       {{- end }}
+- name: logproxy-data # a restarted proxy then refuses an empty cluster that has replaced its own
+  emptyDir: {medium: Memory}
 {{- end }}

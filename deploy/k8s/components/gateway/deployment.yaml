@@ -110,6 +110,8 @@ spec:
             - name: tls
               mountPath: /etc/logproxy/tls
               readOnly: true
+            - name: data
+              mountPath: /var/lib/logproxy
       volumes:
         - name: config
           configMap:
@@ -122,3 +124,6 @@ spec:
           secret:
             secretName: logd-gateway-tls
             defaultMode: 0440
+        - name: data
+          emptyDir:
+            medium: Memory

@@ -1,4 +1,5 @@
-cluster = "k8s"
+cluster  = "k8s"
+data_dir = "/var/lib/logproxy/data" # remembers the cluster across restarts
 
 listener {
   address = "0.0.0.0:8410"

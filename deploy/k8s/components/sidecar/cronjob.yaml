@@ -19,6 +19,7 @@ spec:
               command: [logproxy, agent]
               env:
                 - {name: LOGPROXY_CLUSTER, value: k8s}
+                - {name: LOGPROXY_DATA_DIR, value: /var/lib/logproxy/data}
                 - {name: LOGPROXY_GOSSIP_RETRY_JOIN, value: "logd-0.logd.logd.svc:8401,logd-1.logd.logd.svc:8401,logd-2.logd.logd.svc:8401"}
                 - {name: LOGPROXY_GOSSIP_KEY_FILE, value: /etc/logproxy/secret/gossip.key}
                 - {name: LOGPROXY_GOSSIP_ADVERTISE_ADDRESS, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
@@ -48,6 +49,7 @@ spec:
                 failureThreshold: 6
               volumeMounts:
                 - {name: logproxy, mountPath: /etc/logproxy/secret, readOnly: true}
+                - {name: logproxy-data, mountPath: /var/lib/logproxy}
               resources:
                 requests: {cpu: 100m, memory: 64Mi}
                 limits: {memory: 256Mi}
@@ -64,3 +66,5 @@ spec:
               secret:
                 secretName: logproxy
                 defaultMode: 0440
+            - name: logproxy-data
+              emptyDir: {medium: Memory}

@@ -5,6 +5,8 @@
 # - The program starts when /readyz passes. /healthz passes even while the cluster is down. It
 #   fails when only a restart helps, as after a restore.
 # - Kubernetes 1.35 and later copy the zone label from the machine.
+# - With its data_dir, a restarted proxy refuses an empty cluster that has replaced its own. The
+#   volume is in memory, since one on disk would keep the cluster autoscaler from moving the pod.
 # - The proxy's memory budget follows the container's limit.
 # - The proxy refuses a key that everyone can read. Without an fsGroup, which is the
 #   application's choice, the Secret's files belong to group 0.
@@ -28,6 +30,7 @@ spec:
           command: [logproxy, agent]
           env:
             - {name: LOGPROXY_CLUSTER, value: k8s}
+            - {name: LOGPROXY_DATA_DIR, value: /var/lib/logproxy/data}
             - {name: LOGPROXY_GOSSIP_RETRY_JOIN, value: "logd-0.logd.logd.svc:8401,logd-1.logd.logd.svc:8401,logd-2.logd.logd.svc:8401"}
             - {name: LOGPROXY_GOSSIP_KEY_FILE, value: /etc/logproxy/secret/gossip.key}
             - {name: LOGPROXY_GOSSIP_ADVERTISE_ADDRESS, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
@@ -57,6 +60,7 @@ spec:
             failureThreshold: 6
           volumeMounts:
             - {name: logproxy, mountPath: /etc/logproxy/secret, readOnly: true}
+            - {name: logproxy-data, mountPath: /var/lib/logproxy}
           resources:
             requests: {cpu: 100m, memory: 64Mi}
             limits: {memory: 256Mi}
@@ -73,3 +77,5 @@ spec:
           secret:
             secretName: logproxy
             defaultMode: 0440
+        - name: logproxy-data
+          emptyDir: {medium: Memory}
