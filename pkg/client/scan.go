@@ -111,12 +111,12 @@ func (t *Topic) ScanPartitions(ctx context.Context, r Range, fn func(partition *
 		s.SetSource(t.sourceOf(record.PartitionName(refusal.Topic, 0)))
 		return s.Read(ctx, page, func(response []byte) error { return each(0, response) })
 	}
-	walk := scan.Walk{Topic: refusal.Topic, Query: q, SourceOf: t.sourceOf}
+	ofKey := scan.KeyScan{Topic: refusal.Topic, Query: q, SourceOf: t.sourceOf}
 	get := func(ctx context.Context, req *logv1.GetKeyRequest) error {
 		return t.client.conn.Invoke(ctx, logv1.Keys_Get_FullMethodName, req, new(logv1.GetKeyResponse))
 	}
-	if walk.SkipToKey(ctx, refusal.Partitions, get) {
-		return walk.Read(ctx, page, each)
+	if ofKey.Locate(ctx, refusal.Partitions, get) {
+		return ofKey.Read(ctx, page, each)
 	}
 	return t.whole(q, true).Read(ctx, page, each)
 }

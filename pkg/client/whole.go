@@ -36,7 +36,7 @@ func (t *Topic) FollowPartitions(ctx context.Context, from Bound, fn func(partit
 
 // whole returns a reader of all partitions. With batches it is faster, but has no bookmark for each record.
 func (t *Topic) whole(q scan.Query, withBatches bool) *scan.Whole {
-	whole := &scan.Whole{Topic: t.name, Query: q}
+	whole := &scan.Whole{Query: q}
 	whole.Source = func(ctx context.Context, first *logv1.TopicConsumeRequest, each func([]byte) error) error {
 		request := func() *logv1.TopicConsumeRequest {
 			req := proto.CloneOf(first)

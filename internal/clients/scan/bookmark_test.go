@@ -25,7 +25,7 @@ func FuzzParseBookmark(f *testing.F) {
 func TestABookmarkSurvivesItsText(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	for i := range 99 {
-		want := scan.Bookmark{Partition: random.Uint32N(record.MaxPartitions), IsLast: i%2 == 0}
+		want := scan.Bookmark{Partition: random.Uint32N(record.MaxPartitions)}
 		if i%3 > 0 {
 			want.Rest = &scan.Span{TopicID: random.Uint64(), First: random.Uint64(), Next: random.Uint64()}
 		}

@@ -12,7 +12,6 @@ import (
 
 	"github.com/logd-io/logd/internal/base/syntax"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
-	"github.com/logd-io/logd/pkg/apierr"
 )
 
 // WholeSource calls ConsumeStream for the bare name of a topic. It sets the name and with_times in req, and passes each
@@ -22,7 +21,6 @@ type WholeSource func(ctx context.Context, req *logv1.TopicConsumeRequest, each 
 // Whole reads all partitions of a topic through one stream, in which the node keeps each key's order. Use it only after a
 // server has refused the topic with PARTITIONED, or with a bookmark.
 type Whole struct {
-	Topic  string // for errors
 	Source WholeSource
 	// Query selects the records. If From is an offset, it continues a read from before a growth: partition 0 from that
 	// offset on, and the others from their start. Until must not be an offset. The first response sets TopicID.
@@ -42,7 +40,7 @@ type Step struct {
 	Bookmark string
 }
 
-// IsBookmark tells a node's bookmark from an offset and from the text of a Walk's Bookmark, which both begin with a digit or a sign.
+// IsBookmark tells a node's bookmark from an offset and from the text of a KeyScan's Bookmark, which both begin with a digit or a sign.
 func IsBookmark(text string) bool { return strings.HasPrefix(text, "A") }
 
 // Read is like Scan.Read. A Whole with the same Query and the resulting Bookmark resumes after the page.
@@ -88,7 +86,6 @@ func (w *Whole) Follow(ctx context.Context, each func(Step) error) error {
 
 func (w *Whole) request() *logv1.TopicConsumeRequest {
 	q := &w.Query
-	// Without WithHoles, a server could take a request whose range it ignores for a plain stream.
 	req := &logv1.TopicConsumeRequest{TopicId: q.TopicID, WithHoles: true, AllPartitions: &logv1.TopicRange{Bookmark: w.Bookmark, NewestFirst: q.Newest}}
 	switch {
 	case w.Bookmark != "":
@@ -115,11 +112,6 @@ func (w *Whole) stream(ctx context.Context, req *logv1.TopicConsumeRequest, each
 	var step Step
 	err := w.Source(ctx, req, func(response []byte) error {
 		step = w.decode(step, response)
-		if step.Bookmark == "" {
-			// The server has ignored the range, and sends a plain stream of a topic with one partition.
-			stopped = apierr.TopicNotFound{Topic: w.Topic, Why: "the topic with several partitions was deleted"}
-			return ErrStop
-		}
 		stopped = each(step)
 		if stopped != nil {
 			return ErrStop

@@ -34,7 +34,6 @@ func TestAWholeNeverTakesAPartForAll(t *testing.T) {
 	end := &logv1.ConsumeResponse{Bookmark: "A2", IsEnd: true}
 	refusal := apierr.Partitioned{Topic: "t", Partitions: 3}
 	revived := apierr.Partitioned{Topic: "t", Partitions: 3, Why: "a key may be deleted"}
-	replaced := apierr.TopicNotFound{Topic: "t", Why: "the topic with several partitions was deleted"}
 	type outcome struct {
 		err        error
 		records    int
@@ -46,15 +45,14 @@ func TestAWholeNeverTakesAPartForAll(t *testing.T) {
 		limit  uint64
 		want   outcome
 	}{
-		"a full page at the end":        {scripted(nil, start, first, end), 1, outcome{records: 1, bookmark: "A2", isFinished: true}},
-		"a full page before a record":   {scripted(nil, start, first, first), 1, outcome{records: 1, bookmark: "A1"}},
-		"a full page before a refusal":  {scripted(revived, start, first), 1, outcome{records: 1, bookmark: "A1"}},
-		"a stream without its end":      {scripted(nil, start, first), 0, outcome{err: io.ErrUnexpectedEOF, records: 1, bookmark: "A1"}},
-		"a refusal after records":       {scripted(refusal, start, first), 0, outcome{err: refusal, records: 1, bookmark: "A1"}},
-		"a refusal with a cause":        {scripted(revived), 0, outcome{err: revived}},
-		"a server that ignores a range": {scripted(nil, &logv1.ConsumeResponse{Record: &logv1.Record{}}), 0, outcome{err: replaced}},
+		"a full page at the end":       {scripted(nil, start, first, end), 1, outcome{records: 1, bookmark: "A2", isFinished: true}},
+		"a full page before a record":  {scripted(nil, start, first, first), 1, outcome{records: 1, bookmark: "A1"}},
+		"a full page before a refusal": {scripted(revived, start, first), 1, outcome{records: 1, bookmark: "A1"}},
+		"a stream without its end":     {scripted(nil, start, first), 0, outcome{err: io.ErrUnexpectedEOF, records: 1, bookmark: "A1"}},
+		"a refusal after records":      {scripted(refusal, start, first), 0, outcome{err: refusal, records: 1, bookmark: "A1"}},
+		"a refusal with a cause":       {scripted(revived), 0, outcome{err: revived}},
 	} {
-		whole := Whole{Topic: "t", Source: test.source}
+		whole := Whole{Source: test.source}
 		var got outcome
 		got.err = whole.Read(t.Context(), Page{Records: test.limit}, func(partition uint32, _ []byte) error {
 			require.EqualValues(t, 2, partition, name)

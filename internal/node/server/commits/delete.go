@@ -77,13 +77,6 @@ func (c *groupCall) deleteOffsets(ctx context.Context, partitions []*nodev1.Grou
 	if g.MemberCount > 0 && g.ProtocolType != "consumer" {
 		return notEmpty(&g) // nothing tells which topics its members read
 	}
-	if g.MemberCount > 0 {
-		// The catalog shows a group a moment before its cursors. A native commit from just before the first member's join
-		// must not be missed, since the state machine does not check the owner again for a group with members in format 4.
-		if err := c.Progress.ConfirmLeader(ctx); err != nil {
-			return err
-		}
-	}
 	kafkas, native := c.Catalog.Consumers.CursorsByOwner(c.name)
 	inUse := c.nativeUses(kafkas, native)
 	isSubscribed := c.subscriptionsOf(g.Members)

@@ -12,18 +12,17 @@ import (
 
 // listFirstOfAll responds with the first page of a topic that has refused a list of one partition.
 func (h recordHandler) listFirstOfAll(ctx context.Context, x *exchange, sel selection, refusal apierr.Partitioned) error {
-	walk := newWalk(x, sel)
+	ofKey := newKeyScan(x, sel)
 	get := func(ctx context.Context, req *logv1.GetKeyRequest) error {
 		return x.backend.step(ctx, func() error {
 			return x.backend.call(ctx, logv1.Keys_Get_FullMethodName, req, new(logv1.GetKeyResponse))
 		})
 	}
-	if walk.SkipToKey(ctx, refusal.Partitions, get) {
-		walk.At.IsLast = true // no other partition has the key
-		return h.listWalk(ctx, x, sel, walk)
+	if ofKey.Locate(ctx, refusal.Partitions, get) {
+		return h.listKey(ctx, x, sel, ofKey)
 	}
-	x.topic = walk.Topic // the search for the key has named the partitions
-	return h.listWhole(ctx, x, sel, &scan.Whole{Topic: x.topic, Source: topicSource{x}.readWhole, Query: sel.Query})
+	x.topic = ofKey.Topic // the search for the key has named the partitions
+	return h.listWhole(ctx, x, sel, &scan.Whole{Source: topicSource{x}.readWhole, Query: sel.Query})
 }
 
 // listNextOfAll responds with the page that the parameter page names, in the way in which its list began.
@@ -32,14 +31,14 @@ func (h recordHandler) listNextOfAll(ctx context.Context, x *exchange, sel selec
 		return apierr.Invalid{Field: "page", Why: "applies to all partitions, so it excludes offsets and the name of a partition"}
 	}
 	if page := x.params.Get("page"); scan.IsBookmark(page) {
-		return h.listWhole(ctx, x, sel, &scan.Whole{Topic: x.topic, Source: topicSource{x}.readWhole, Query: sel.Query, Bookmark: page})
+		return h.listWhole(ctx, x, sel, &scan.Whole{Source: topicSource{x}.readWhole, Query: sel.Query, Bookmark: page})
 	}
-	walk := newWalk(x, sel)
-	walk.At = *param(&x.params, "page", "the value from a Link header, unchanged", scan.ParseBookmark)
+	ofKey := newKeyScan(x, sel)
+	ofKey.At = *param(&x.params, "page", "the value from a Link header, unchanged", scan.ParseBookmark)
 	if x.params.err != nil {
 		return x.params.err
 	}
-	return h.listWalk(ctx, x, sel, walk)
+	return h.listKey(ctx, x, sel, ofKey)
 }
 
 // listWhole responds with one page of all partitions, in the order of the log. It never streams, since the link depends on

@@ -11,7 +11,7 @@ import (
 
 // coverAllPartitions makes the tail read all partitions from now on. Without a bookmark, it begins at sel.
 func (t *liveTail) coverAllPartitions(bookmark string) {
-	t.whole = &scan.Whole{Topic: t.x.topic, Source: t.followWhole, Query: t.sel.Query, Bookmark: bookmark}
+	t.whole = &scan.Whole{Source: t.followWhole, Query: t.sel.Query, Bookmark: bookmark}
 }
 
 // followWhole is the tail's scan.WholeSource.

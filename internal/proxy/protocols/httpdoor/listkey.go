@@ -8,30 +8,30 @@ import (
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 
-// newWalk returns a walk from the first partition on. It changes x.topic to the partition that it reads.
-func newWalk(x *exchange, sel selection) *scan.Walk {
-	return &scan.Walk{Topic: x.topic, Query: sel.Query, SourceOf: func(name string) scan.Source {
+// newKeyScan returns a scan that has yet to find its partition. It changes x.topic to the partition that it reads.
+func newKeyScan(x *exchange, sel selection) *scan.KeyScan {
+	return &scan.KeyScan{Topic: x.topic, Query: sel.Query, SourceOf: func(name string) scan.Source {
 		x.topic = name
 		return partitionSource{topicSource{x}}
 	}}
 }
 
-// listWalk is listWhole for the records of a key that lies in one partition.
-func (recordHandler) listWalk(ctx context.Context, x *exchange, sel selection, walk *scan.Walk) error {
+// listKey is listWhole for the records of a key that lies in one partition.
+func (recordHandler) listKey(ctx context.Context, x *exchange, sel selection, ofKey *scan.KeyScan) error {
 	window := x.memory.account.Reserve(membudget.Responses)
 	defer window.Release()
-	if err := window.WaitBriefly(ctx, walk.Memory()); err != nil {
+	if err := window.WaitBriefly(ctx, ofKey.Memory()); err != nil {
 		return err
 	}
 	page := recordPage{x: x}
-	if err := walk.Read(ctx, scan.Page{Records: sel.n, ScanBytes: scan.PageScanBytes}, page.adder(ctx, sel.form)); err != nil {
+	if err := ofKey.Read(ctx, scan.Page{Records: sel.n, ScanBytes: scan.PageScanBytes}, page.adder(ctx, sel.form)); err != nil {
 		return err
 	}
 	// A slow client must not keep the memory of the finished scan.
 	window.Release()
-	x.setPartitionHeaders(walk.Query.TopicID, walk.Count)
-	if !walk.IsFinished() {
-		x.setPageLink(sel, walk.Query.TopicID, walk.At.String())
+	x.setPartitionHeaders(ofKey.Query.TopicID, ofKey.Count)
+	if !ofKey.IsFinished {
+		x.setPageLink(sel, ofKey.Query.TopicID, ofKey.At.String())
 	}
 	return x.send(linesType, page.text.Bytes())
 }
