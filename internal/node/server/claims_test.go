@@ -87,6 +87,19 @@ func TestAResetToALaterOffsetIsAudited(t *testing.T) {
 	require.Len(t, commit(0, "", 3), 1)
 }
 
+// A consumer that assigns its own partitions commits as a tool does, but again and again.
+func TestAResetOfAGroupThatNeverHadMembersIsAudited(t *testing.T) {
+	r := startKafkaGroup(t)
+	r.fill("orders", "b", "c")
+	commit := func(offset int64) []string {
+		req := &nodev1.CommitOffsetsRequest{Group: []byte("g"), Generation: -1, Offsets: []*nodev1.GroupOffset{{Topic: []byte("orders"), Offset: offset}}}
+		require.Empty(t, call(r.kafka.CommitOffsets(r.forAlice, req)).ok(t).String())
+		return r.log.With("audit: allowed", "cursor=g")
+	}
+	require.Len(t, commit(2), 1)
+	require.Len(t, commit(3), 1)
+}
+
 func TestAManagerDeletesAClaimedGroupsOffsetsOnlyInItsOwnTopics(t *testing.T) {
 	r := startNames(t)
 	r.fill("orders", "a")

@@ -3,6 +3,8 @@ package commits
 import (
 	"maps"
 	"slices"
+	"sync"
+	"time"
 
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/wire/record"
@@ -26,21 +28,58 @@ func (c *groupCall) auditDeletion(rows []string) {
 	}
 }
 
-// auditMoves writes an audit line for each partition in which a commit moves the group's cursor back, or resets it to a later
-// offset. Consumers move ahead all the time, so only a commit from outside, while the group's members are away, counts as a reset.
+// auditMoves writes an audit line for each partition in which a commit moves the group's cursor back, or resets it to a later offset.
 func (c *groupCall) auditMoves(commit *entry.GroupCommit) {
-	isReset := false
-	if commit.Generation < 0 {
-		g, _, _ := c.Catalog.Consumers.Group(c.name) // a node that cannot tell writes no line
-		isReset = g.Version != 0 && len(g.Members) == 0
-	}
+	isReset := c.mayReset(commit)
 	for _, o := range commit.Offsets {
-		cursor := c.Catalog.Consumers.Cursor(o.Topic, c.name)
-		if cursor == nil {
-			continue
+		var from int64
+		if cursor := c.Catalog.Consumers.Cursor(o.Topic, c.name); cursor != nil {
+			from = int64(cursor.Next)
 		}
-		if to, from := max(o.Offset, 0), int64(cursor.Next); to < from || isReset && to > from {
-			c.by.AuditConsumer(cursor.Consumer, "offset", o.Offset, "from", uint64(cursor.Next))
+		if to := max(o.Offset, 0); to < from || isReset && to > from {
+			c.by.AuditConsumer(record.Consumer{Topic: o.Topic, Name: c.name}, "offset", o.Offset, "from", uint64(from))
 		}
 	}
+}
+
+// mayReset reports whether a commit may come from a tool. Consumers move ahead all the time, and must not fill the audit log.
+//
+// A tool commits from outside, while the group has no members. So does a consumer that assigns its partitions itself, but it keeps
+// doing so. In a group that has never had members, only a principal's first commit after a pause therefore counts.
+func (c *groupCall) mayReset(commit *entry.GroupCommit) bool {
+	if commit.Generation >= 0 || len(commit.Offsets) == 0 {
+		return false
+	}
+	g, _, _ := c.Catalog.Consumers.Group(c.name) // if the node cannot tell, the commit fails too
+	if len(g.Members) > 0 {
+		return false
+	}
+	return g.Version != 0 || c.outsiders.resumes(outsider{c.name, c.by.Principal}, time.Now())
+}
+
+const (
+	// outsiderPause is longer than the usual time between two commits, also between Flink's checkpoints.
+	outsiderPause = 15 * time.Minute
+	// maxOutsiders bounds the memory. To forget one only costs further audit lines.
+	maxOutsiders = 20_000
+)
+
+type outsider struct{ group, principal string }
+
+// outsiders remembers who has committed to a group without being its member. The zero value is ready to use.
+type outsiders struct {
+	mu   sync.Mutex
+	last map[outsider]time.Time // guarded by mu
+}
+
+// resumes notes a commit, and reports whether it is the first, or follows a pause.
+func (x *outsiders) resumes(who outsider, now time.Time) bool {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	last, isKnown := x.last[who]
+	if x.last == nil || !isKnown && len(x.last) >= maxOutsiders {
+		x.last = make(map[outsider]time.Time)
+	}
+	x.last[who] = now
+	return !isKnown || now.Sub(last) > outsiderPause
 }

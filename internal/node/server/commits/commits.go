@@ -36,6 +36,8 @@ type Service struct {
 	Catalog  *catalog.Catalog
 	Progress *progress.Tracker
 	Errors   call.Errors
+
+	outsiders outsiders
 }
 
 // groupCall is one call about a group.
