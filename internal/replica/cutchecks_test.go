@@ -173,3 +173,32 @@ func TestATombstoneDoesNotExpireUnnoticedAfterATrimOfItsValue(t *testing.T) {
 		require.True(t, keys.HasPassed(0, clean))
 	})
 }
+
+// K2, as above. All partitions share the floor of an age, so it needs no check.
+func TestATombstoneDoesNotExpireUnnoticedAfterItsValueHas(t *testing.T) {
+	t.Parallel()
+	withSlowEntries(t, replica.Retain{}, func(t *testing.T, cluster slowCluster) {
+		c := keyedJobs{cluster}
+		c.create("docs", record.TopicConfig{Partitions: 2, Keys: record.KeysHistory, RetainAge: 20 * time.Minute, TombstoneAge: time.Minute})
+		c.put("docs", "ann", "1")
+		time.Sleep(15 * time.Minute)
+		c.put("docs:1", "ann", "")
+		c.put("docs:1", "bob", "1")
+		c.pack()
+		time.Sleep(4 * time.Minute)
+		clean := c.topic("docs:1").Keys.Clean
+		require.EqualValues(t, 2, clean)
+		require.Equal(t, []record.Offset{0, 1}, c.leader().storedOffsets("docs:1"))
+
+		time.Sleep(4 * time.Minute)
+		require.NotZero(t, c.topic("docs").Floor)
+		purge, err := c.leader().r.Erase(t.Context(), "docs", manifest.Erase{})
+		require.NoError(t, err)
+		c.eventually(func() bool { return c.confirmsPurge(purge) }, "purged")
+		c.pack()
+		time.Sleep(5 * time.Minute)
+		require.Equal(t, []record.Offset{1}, c.leader().storedOffsets("docs:1"))
+		keys := c.topic("docs:1").Keys
+		require.True(t, keys.HasPassed(0, clean))
+	})
+}

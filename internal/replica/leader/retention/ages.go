@@ -128,9 +128,38 @@ func (a *ages) raiseTopicFloors(ctx context.Context, floors map[time.Duration]re
 	if raised == nil {
 		return
 	}
+	a.saveTombstones(ctx, raised)
 	raised = a.commit(ctx, raised, entry.SetFloors)
 	if raised != nil {
 		a.cfg.Logger.Info("lowest position moved", "age", raised[0].Age, "position", raised[0].Position, "ages", len(raised))
+	}
+}
+
+// saveTombstones has the tombstones appended again whose values in other partitions the floors are about to take (K2).
+// The floors need no check, since all partitions get the same one. They go ahead even if this fails.
+func (a *ages) saveTombstones(ctx context.Context, raised []entry.Floor) {
+	positions := make(map[time.Duration]record.Position, len(raised))
+	for _, f := range raised {
+		positions[f.Age] = f.Position
+	}
+	byTopic := make(map[string]map[uint64]record.Position)
+	for _, id := range a.cfg.Catalog.Keys.KeyedTopics() {
+		t, err := a.cfg.Catalog.FindID(id)
+		if err != nil || !t.HasPartitionedKeys() || t.SparesJobs() || positions[t.Config.RetainAge] <= t.Floor {
+			continue
+		}
+		base := record.BaseTopic(t.Name)
+		if byTopic[base] == nil {
+			byTopic[base] = make(map[uint64]record.Position)
+		}
+		byTopic[base][id] = positions[t.Config.RetainAge]
+	}
+	ctx, cancel := context.WithTimeout(ctx, roundTimeout/2)
+	defer cancel()
+	for _, base := range slices.Sorted(maps.Keys(byTopic)) {
+		if _, err := a.cfg.CheckCuts(ctx, base, byTopic[base], time.Time{}); err != nil {
+			a.cfg.Logger.Debug("the leader could not save tombstones before an age's floor", "topic", base, "err", err)
+		}
 	}
 }
 
