@@ -1,7 +1,9 @@
 package mirror
 
 import (
+	"fmt"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -67,4 +69,18 @@ func TestACopyIsAppendOnlyFromTheSourcesOffset(t *testing.T) {
 	forcePromote(a, b)
 	_, err := logv1.NewTopicsClient(b.Conn()).DeleteTopic(ctx, &logv1.DeleteTopicRequest{Topic: "audit"})
 	require.ErrorContains(t, err, "append-only")
+}
+
+// A digest of a promoted copy must know when a legal hold began, or it would excuse a trim under that hold.
+func TestACopyKnowsWhenItsAgeWasRaised(t *testing.T) {
+	ctx, a, b := twoSites(t)
+	a.produce("audit", 1)
+	must(a.Topic("audit").SetRetention(ctx, time.Hour))
+	for range 6 { // more than a partition remembers
+		age := time.Duration(must(a.Topic("audit").Describe(ctx)).GetRetainSeconds()) * time.Second
+		raises := must(a.Topic("audit").SetRetention(ctx, 2*age)).GetAgeRaises()
+		require.NotEmpty(t, raises)
+		require.Empty(t, mirrorOnce(a, b).Problems)
+		require.Equal(t, fmt.Sprint(raises), fmt.Sprint(must(b.Topic("audit").Describe(ctx)).GetAgeRaises()))
+	}
 }

@@ -44,6 +44,7 @@ type pair struct {
 	matchedStop    uint64 // offset of an overtaken stopCursor if both clusters have the same record before it; else 0
 
 	deletedQueues record.QueueNames // those that the next binding must bring
+	ageRaises     *entry.AgeRaises  // likewise
 }
 
 // comparison describes both clusters at about one moment. The target is described first, so that the
@@ -108,6 +109,7 @@ func compare(source, target *nodev1.Description, link *nodev1.MirrorLink, matche
 		c.stopForNulls(p)
 		c.stopForGaps(p)
 		p.deletedQueues = c.newDeletedQueues(p)
+		p.ageRaises = c.newAgeRaises(p)
 		c.stopWithFirstPartition(p)
 		if p.state != "" {
 			c.pairs = append(c.pairs, p)
@@ -353,7 +355,18 @@ func (c *comparison) isBindingNeeded(p *pair) bool {
 	o := p.target.GetOrigin()
 	hasOutdatedSettings := configOf(p.source) != apiconf.FromNode(o) || p.hasOutdatedAppendOnlyFrom() || c.hasOutdatedKafkaSettings(p)
 	hasOutdatedKeys := p.hasOutdatedKeys() || p.hasOutdatedTombstones()
-	return p.source.GetNext() > o.GetSeen() || hasOutdatedKeys || hasOutdatedSettings || p.awaitsGrowth() || p.deletedQueues != ""
+	hasNotes := p.deletedQueues != "" || p.ageRaises != nil
+	return p.source.GetNext() > o.GetSeen() || hasOutdatedKeys || hasOutdatedSettings || p.awaitsGrowth() || hasNotes
+}
+
+// newAgeRaises returns the raises of the source's age if the target lacks one, and can store them.
+func (c *comparison) newAgeRaises(p *pair) *entry.AgeRaises {
+	raises := entry.DecodeAgeRaises(p.source.GetAgeRaises())
+	own := entry.DecodeAgeRaises(p.target.GetAgeRaises())
+	if c.target.GetFormat() < entry.Format6 || own.Following(raises) == own {
+		return nil
+	}
+	return raises
 }
 
 // newDeletedQueues returns the source's deleted queues if the target lacks one, and can store them.
@@ -373,6 +386,6 @@ func (p *pair) binding() entry.Binding {
 		Name: p.name, SourceID: p.source.GetId(), TargetID: p.target.GetId(),
 		First: record.Offset(p.next), Seen: record.Offset(p.source.GetNext()), Config: configOf(p.source), Keys: keys,
 		AppendOnlyFrom: record.Offset(p.source.GetAppendOnlyFrom()), KafkaSettings: kafkaSettingsOf(p.source),
-		Tombstones: tombstonesOf(p.source), Gaps: record.GapsOf(p.source.GetGaps()), DeletedQueues: p.deletedQueues,
+		Tombstones: tombstonesOf(p.source), Gaps: record.GapsOf(p.source.GetGaps()), DeletedQueues: p.deletedQueues, AgeRaises: p.ageRaises,
 	}
 }

@@ -204,6 +204,7 @@ func exportTopic(t *nodev1.BackupTopic) export.Topic {
 		RevivedBefore:  record.Offset(t.GetRevivedBefore()),
 		KafkaSettings:  record.KafkaSettings(t.GetKafkaSettings()),
 		DeletedQueues:  record.QueueNames(t.GetDeletedQueues()),
+		AgeRaises:      entry.DecodeAgeRaises(t.GetAgeRaises()),
 		LargestPart:    t.GetLargestPart(),
 
 		EndsWithErasedKey: t.GetEndsWithErasedKey(),

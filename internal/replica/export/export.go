@@ -57,7 +57,7 @@ import (
 // have holes even without keys.
 // In a topic with a LargestPart, a batch of one record may exceed 1 MiB up to that size.
 //
-// Version 6 adds KeepsNulls, Gaps and DeletedQueues to a topic. The batches leave the gaps out.
+// Version 6 adds KeepsNulls, Gaps, DeletedQueues and AgeRaises to a topic. The batches leave the gaps out.
 const (
 	magic         = "LOGDEXP1"
 	version       = 1

@@ -24,6 +24,7 @@ type Topic struct {
 	AppendOnlyFrom record.Offset // as in machine.Topic
 	KafkaSettings  record.KafkaSettings
 	DeletedQueues  record.QueueNames
+	AgeRaises      *entry.AgeRaises
 	DoubtfulBefore record.Offset // as in machine.PartitionKeys
 	RevivedBefore  record.Offset // as in machine.PartitionKeys
 	LargestPart    uint32        // no batch of the export is larger; 0: none exceeds 1 MiB
@@ -41,7 +42,8 @@ type Topic struct {
 // neededFormat returns the format that t needs, or 0 if format 3 will do.
 func (t *Topic) neededFormat() int {
 	switch {
-	case t.KeepsNulls, t.Gaps != nil, t.DeletedQueues != "", t.First < t.Floor && !t.Config.KeepUnfinished: // an older import would drop those pinned jobs
+	case t.KeepsNulls, t.Gaps != nil, t.DeletedQueues != "", t.AgeRaises != nil,
+		t.First < t.Floor && !t.Config.KeepUnfinished: // an older import would drop those pinned jobs
 		return entry.Format6
 	case t.HasTransactions, t.EndsWithErasedKey, t.LargestPart != 0:
 		return entry.Format5
@@ -174,6 +176,7 @@ func (t *Topic) fields(c *row.Codec) {
 	c.Bool(16, &t.KeepsNulls)
 	row.List(c, 30, &t.Gaps, entry.MaxGaps, entry.GapFields)
 	c.String(40, (*string)(&t.DeletedQueues))
+	row.Optional(c, 50, &t.AgeRaises, (*entry.AgeRaises).Fields)
 }
 
 func appendTopic(b []byte, t Topic, v uint32) []byte {

@@ -147,6 +147,7 @@ func (x *exporter) plan(scope export.Scope, from, to record.Offset) error {
 			Clean: t.Keys.CleanForBackup(), Horizon: t.Keys.Horizon, AppendOnlyFrom: t.AppendOnlyFrom, KafkaSettings: t.KafkaSettings,
 			DoubtfulBefore: max(doubtful[t.ID], t.Keys.Partition.DoubtfulBefore), RevivedBefore: t.Keys.Partition.RevivedBefore,
 			EndsWithErasedKey: t.EndsWithErasedKey(), HasTransactions: t.Transactions.IsUsed, KeepsNulls: t.KeepsNulls(), DeletedQueues: t.DeletedQueues,
+			AgeRaises: t.AgeRaises,
 		}
 		if t.HasPins() {
 			saved.First = min(t.Pins.From, t.Next)

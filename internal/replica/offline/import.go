@@ -177,7 +177,10 @@ func (i *importer) run(id string) error {
 			return err
 		}
 	}
-	for _, step := range []func() error{i.skipToEnds, i.finishEntry, i.restoreHorizons, i.createConsumers, i.endFills, i.upgrade, i.restoreDeletedQueues, i.restoreDoubts, i.jump, i.flush, i.checkpoint} {
+	for _, step := range []func() error{
+		i.skipToEnds, i.finishEntry, i.restoreHorizons, i.createConsumers, i.endFills, i.upgrade,
+		i.restoreDeletedQueues, i.restoreAgeRaises, i.restoreDoubts, i.jump, i.flush, i.checkpoint,
+	} {
 		if err := step(); err != nil {
 			return err
 		}
@@ -380,6 +383,19 @@ func (i *importer) restoreDeletedQueues() error {
 			if err := i.append(entry.ChangeConsumer(entry.ConsumerChange{Op: entry.NoteDeleted, Progress: queue})); err != nil {
 				return err
 			}
+		}
+	}
+	return nil
+}
+
+// restoreAgeRaises needs format 6.
+func (i *importer) restoreAgeRaises() error {
+	for _, t := range i.x.Header.Topics {
+		if t.AgeRaises == nil {
+			continue
+		}
+		if err := i.append(entry.ChangeKeep(entry.Keep{Op: entry.NoteRaises, Topic: t.Name, Raises: t.AgeRaises})); err != nil {
+			return err
 		}
 	}
 	return nil

@@ -199,7 +199,7 @@ func backupTopic(t *catalog.Topic, first record.Offset) *nodev1.BackupTopic {
 	return apiconf.ToNode(t.Config, &nodev1.BackupTopic{
 		Name: t.Name, Id: t.ID, First: uint64(first), Next: uint64(t.Next), AppendOnlyFrom: uint64(t.AppendOnlyFrom),
 		KafkaSettings: string(t.KafkaSettings), HasTransactions: t.Transactions.IsUsed, Gaps: t.Gaps().Bounds(),
-		DeletedQueues: string(t.DeletedQueues),
+		DeletedQueues: string(t.DeletedQueues), AgeRaises: t.AgeRaises.Encode(),
 	})
 }
 

@@ -130,7 +130,7 @@ func (s *snapshot) consumersOf(t *catalog.Topic) []*machine.Consumer {
 func settingsOf(t *catalog.Topic) *nodev1.MirrorTopic {
 	return apiconf.ToNode(t.Config, &nodev1.MirrorTopic{
 		Name: t.Name, Id: t.ID, AppendOnlyFrom: uint64(t.AppendOnlyFrom), KafkaSettings: string(t.KafkaSettings), LargestPart: t.LargestPart,
-		HasTransactions: t.Transactions.IsUsed, Gaps: t.Gaps().Bounds(), DeletedQueues: string(t.DeletedQueues),
+		HasTransactions: t.Transactions.IsUsed, Gaps: t.Gaps().Bounds(), DeletedQueues: string(t.DeletedQueues), AgeRaises: t.AgeRaises.Encode(),
 	})
 }
 

@@ -129,6 +129,7 @@ type Binding struct {
 
 	Tombstones SourceTombstones // from format 5 on
 	Gaps       record.Gaps      // in the source; from format 6 on
+	AgeRaises  *AgeRaises       // the copy adds the later ones to its own; from format 6 on
 	// AwaitsQueues says that the source has queues, and the copy has none. It needs format 6.
 	AwaitsQueues bool
 }

@@ -86,7 +86,7 @@ func (c *MirrorChange) NeedsTables() bool {
 	return c.Op >= Sync || c.Restore.IsSet || c.gapFormat() != 0 || slices.ContainsFunc(c.Bindings, func(b Binding) bool {
 		hasKeys := b.Keys != SourceKeys{} || b.Tombstones != SourceTombstones{}
 		hasQueues := b.AwaitsQueues || b.DeletedQueues != ""
-		return b.Lowest != 0 || hasQueues || b.KafkaSettings != "" || hasKeys || b.Config != LegacyTopicConfig(b.Config)
+		return b.Lowest != 0 || b.AgeRaises != nil || hasQueues || b.KafkaSettings != "" || hasKeys || b.Config != LegacyTopicConfig(b.Config)
 	})
 }
 
@@ -114,6 +114,7 @@ func (b *Binding) fields(c *row.Codec) {
 	row.Int(c, 20, &b.Tombstones.KeptNullsEnd)
 	c.Bool(30, &b.AwaitsQueues)
 	row.List(c, 50, &b.Gaps, MaxGaps, GapFields)
+	row.Optional(c, 50, &b.AgeRaises, (*AgeRaises).Fields)
 }
 
 func (c *MirrorChange) fields(codec *row.Codec) {

@@ -25,6 +25,7 @@ const (
 	BeginFill                    // an import or a mirror appends pinned records and holes up to To.Offset, and then restores the queues
 	EndFill                      // it has done so; from now on only jobs pin records
 	NoteStart                    // from format 6 on: a Kafka client has asked where a partition begins. It names partition 0
+	NoteRaises                   // from format 6 on: an import brings the raises of the partition's age
 )
 
 // Boundary lies between two records of a topic. The leader looks it up, since the state machine reads no index.
@@ -44,6 +45,7 @@ type Keep struct {
 	Config record.TopicConfig
 	// RaiseFloor, in a topic with keys and partitions
 	Checked *CutCheck
+	Raises  *AgeRaises // NoteRaises
 }
 
 func (k *Keep) fields(c *row.Codec) {
@@ -56,6 +58,7 @@ func (k *Keep) fields(c *row.Codec) {
 	row.Int(c, 7, &k.To.Offset)
 	row.Message(c, 8, &k.Config, TopicConfigFields)
 	row.Optional(c, 9, &k.Checked, (*CutCheck).fields)
+	row.Optional(c, 10, &k.Raises, (*AgeRaises).Fields)
 }
 
 func (k *Keep) String() string {
@@ -66,6 +69,8 @@ func (k *Keep) String() string {
 		return fmt.Sprintf("begin to fill topic %s with pinned records below offset %d", k.Topic, k.To.Offset)
 	case NoteStart:
 		return "note that Kafka's clients ask for the start of topic " + k.Topic
+	case NoteRaises:
+		return "note the raises of the age of topic " + k.Topic
 	case EndFill:
 		return "end the fill of topic " + k.Topic
 	default:
@@ -80,7 +85,7 @@ func ChangeKeep(k Keep) []byte {
 
 func decodeKeep(body []byte) (Control, error) {
 	k := new(Keep)
-	if err := row.Read(body, k, (*Keep).fields); err != nil || k.Op < RaiseFloor || k.Op > NoteStart {
+	if err := row.Read(body, k, (*Keep).fields); err != nil || k.Op < RaiseFloor || k.Op > NoteRaises {
 		return Control{}, fmt.Errorf("%w: control entry of type %d", ErrMalformed, controlKeep)
 	}
 	return Control{Keep: k}, nil

@@ -351,6 +351,10 @@ func (m *Machine) inheritConfig(t *Topic, b *entry.Binding) {
 		m.topics.Changes++
 	}
 	m.topics.noteDeletedQueues(t.Name, b.DeletedQueues.All()...)
+	if raises := t.AgeRaises.Following(b.AgeRaises); raises != t.AgeRaises {
+		t.AgeRaises = raises
+		m.topics.Changes++
+	}
 	if t.Config.AppendOnly && t.AppendOnlyFrom != from {
 		t.AppendOnlyFrom = from
 		m.topics.Changes++

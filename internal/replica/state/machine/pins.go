@@ -126,6 +126,8 @@ func (m *Machine) keep(k *entry.Keep, result *Result) Verdict {
 		return m.beginFill(t, k.From, k.To.Offset)
 	case entry.NoteStart:
 		t.HasReportedStart = true
+	case entry.NoteRaises:
+		t.AgeRaises = k.Raises
 	case entry.EndFill:
 		m.endFill(t)
 	default:

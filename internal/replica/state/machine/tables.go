@@ -99,7 +99,7 @@ var topicSchema = &table.Schema[uint64, Topic]{
 		c.String(30, (*string)(&t.DeletedQueues))
 		row.Message(c, 18, &t.Transactions, (*PartitionTransactions).fields)
 		row.Message(c, 27, &t.Erasures, (*TopicErasures).fields)
-		row.Optional(c, 28, &t.AgeRaises, (*AgeRaises).fields)
+		row.Optional(c, 28, &t.AgeRaises, (*entry.AgeRaises).Fields)
 		row.Optional(c, 40, &t.Past, (*Past).fields)
 		row.Message(c, 44, &t.Unclaimed, (*Unclaimed).fields)
 		c.Bool(45, &t.InheritsAge)

@@ -45,9 +45,9 @@ type Topic struct {
 	DeletedQueues record.QueueNames
 
 	Transactions PartitionTransactions
-	Erasures     TopicErasures // from format 6 on
-	AgeRaises    *AgeRaises    // from format 6 on; nil: there are none
-	Past         *Past         // nil unless a restore or a failover has touched it
+	Erasures     TopicErasures    // from format 6 on
+	AgeRaises    *entry.AgeRaises // from format 6 on; nil: there are none
+	Past         *Past            // nil unless a restore or a failover has touched it
 
 	// HasReportedStart says that a Kafka client has asked where a partition begins. Only partition 0 has it, from format 6 on.
 	HasReportedStart bool
@@ -340,7 +340,7 @@ func (m *Machine) updateTopic(c *entry.TopicChange, result *Result) Verdict {
 		former := t.Config.RetainAge
 		m.setConfig(t, t.Config.With(c.Config, c.Fields))
 		if s.Format >= entry.Format6 {
-			t.AgeRaises = t.AgeRaises.after(former, AgeRaise{c.Time, t.Config.RetainAge, t.Next})
+			t.AgeRaises = t.AgeRaises.After(former, entry.AgeRaise{Time: c.Time, Age: t.Config.RetainAge, Next: t.Next})
 		}
 	}
 	if c.IsKafka {

@@ -1,4 +1,4 @@
-package machine
+package entry
 
 import (
 	"slices"
@@ -22,7 +22,8 @@ type AgeRaise struct {
 // AgeRaises has the last raises of a partition's own age, oldest first. It is immutable.
 type AgeRaises struct{ All []AgeRaise }
 
-func (x *AgeRaises) fields(c *row.Codec) {
+// Fields is the stored form of x.
+func (x *AgeRaises) Fields(c *row.Codec) {
 	row.List(c, 1, &x.All, maxAgeRaises, func(r *AgeRaise, c *row.Codec) {
 		row.Int(c, 1, &r.Time)
 		row.Int(c, 2, &r.Age)
@@ -38,13 +39,45 @@ func (x *AgeRaises) List() []AgeRaise {
 	return x.All
 }
 
-// after returns x after a change from the former age. x may be nil.
-func (x *AgeRaises) after(former time.Duration, change AgeRaise) *AgeRaises {
+// Encode returns x for a message. It returns nil for nil.
+func (x *AgeRaises) Encode() []byte {
+	if x == nil {
+		return nil
+	}
+	return row.Append(nil, x, (*AgeRaises).Fields)
+}
+
+// DecodeAgeRaises is the inverse of Encode. It returns nil if it cannot read b. A digest then dates a raise by itself.
+func DecodeAgeRaises(b []byte) *AgeRaises {
+	x := new(AgeRaises)
+	if len(b) == 0 || row.Read(b, x, (*AgeRaises).Fields) != nil {
+		return nil
+	}
+	return x
+}
+
+// Following returns x with the later raises of its original, or x itself if there are none. Both may be nil.
+func (x *AgeRaises) Following(original *AgeRaises) *AgeRaises {
+	own := x.List()
+	for _, r := range original.List() {
+		if len(own) == 0 || r.Time > own[len(own)-1].Time {
+			x = x.with(r)
+		}
+	}
+	return x
+}
+
+// After returns x after a change from the former age. x may be nil.
+func (x *AgeRaises) After(former time.Duration, change AgeRaise) *AgeRaises {
 	isLonger := former != 0 && (change.Age == 0 || change.Age > former)
 	if !isLonger {
 		return x
 	}
-	all := append(slices.Clone(x.List()), change)
+	return x.with(change)
+}
+
+func (x *AgeRaises) with(raise AgeRaise) *AgeRaises {
+	all := append(slices.Clone(x.List()), raise)
 	if len(all) > maxAgeRaises {
 		// The two oldest become one, which excuses no more than either. Otherwise further raises could hide a hold.
 		all[1].Time = min(all[0].Time, all[1].Time)
