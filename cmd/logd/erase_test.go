@@ -252,7 +252,7 @@ func TestEraseReachesAMirror(t *testing.T) {
 	user.ok("produce -topic trimmed -record-key k secret-value")
 	copies.waitOutput("consume -topic trimmed", "secret-value")
 	admin.ok("topic trim -before latest trimmed")
-	require.Regexp(t, `Mirror target \S+ Erased 1 record of topic trimmed`, admin.exitsWith(0, "erase -topic trimmed -record-key k -wait -mirror", file).stdout)
+	admin.ok("erase -topic trimmed -record-key k -wait -mirror", file)
 	require.Empty(t, filesWith(t, target, "secret-"))
 	require.Contains(t, copies.exitsWith(1, "erase -topic t -offset 0 -mirror", file).stderr, "but -address belongs to")
 	user.ok("produce -topic t later")

@@ -105,8 +105,8 @@ func (s *session) followErasures(ctx context.Context) error {
 	}
 	for ids := range slices.Chunk(slices.Sorted(maps.Keys(behind)), maxChangeItems) {
 		err := s.followHistory(ctx, ids, behind)
-		if info, _ := apierr.From(err); info.Metadata[apierr.KeyLimit] == "erasures" {
-			c.erasureRefusal = info.Message // the records must go on while the target purges
+		if info, _ := apierr.From(err); info.Metadata[apierr.KeyLimit] == "erasures" && !s.isCatchUp { // a promotion must wait for it
+			c.erasureRefusal = info.Message // the records must go on while the target purges or searches
 			return nil
 		} else if err != nil {
 			return err
@@ -151,10 +151,12 @@ func joinErasure(list []*nodev1.MirrorErasure, e *nodev1.MirrorErasure) []*nodev
 		return append(list, e)
 	}
 	last := list[len(list)-1]
-	if last.GetTopicId() != e.GetTopicId() || last.GetAll() || e.GetAll() || len(last.GetRanges())+len(e.GetRanges()) > 2*manifest.MaxRanges {
+	isFull := len(last.GetRanges())+len(e.GetRanges()) > 2*manifest.MaxRanges || len(last.GetKeys())+len(e.GetKeys()) > manifest.MaxErasedKeys
+	if last.GetTopicId() != e.GetTopicId() || last.GetAll() || e.GetAll() || isFull {
 		return append(list, e)
 	}
 	last.Ranges = append(last.Ranges, e.GetRanges()...)
+	last.Keys = append(last.Keys, e.GetKeys()...)
 	last.Time = e.GetTime()
 	return list
 }

@@ -148,3 +148,36 @@ func TestAnErasureByKeyTakesOpenRecordsAndThoseBehindThem(t *testing.T) {
 		b.requireErased(topic, map[uint64]bool{0: true, 1: true, 2: true})
 	}
 }
+
+// The source cannot name the offsets of records that it has dropped, and a standby may keep them for longer.
+func TestAnErasureByKeyTakesTheRecordsThatOnlyCopiesKeep(t *testing.T) {
+	ctx, a, b := twoSites(t)
+	c := newSite(t)
+	modes := map[string]logv1.KeyMode{"indexed": client.KeysHistory, "scanned": 0}
+	produce := func(topic string, keys ...string) {
+		for _, key := range keys {
+			must(a.ProduceBatch(ctx, "", a.Topic(topic).Part(&logv1.Record{Key: []byte(key), Value: []byte("secret"), Timestamp: 1})))
+		}
+	}
+	for topic, keys := range modes {
+		must(a.Topic(topic).Ensure(ctx, client.TopicSettings{Keys: new(keys)}))
+		produce(topic, "ann", "bob", "cy", "ann", "bob")
+	}
+	mirrorOnce(a, b)
+	mirrorOnce(b, c)
+	for topic := range modes {
+		must(a.Topic(topic).Trim(ctx, 4))
+		must(b.Topic(topic).Trim(ctx, 1))
+		require.Zero(t, must(a.Topic(topic).EraseKey(ctx, []byte("ann"))).Records)
+		require.Zero(t, must(a.Topic(topic).EraseKey(ctx, []byte("cy"))).Records)
+		produce(topic, "ann")
+	}
+	a.restart()
+	require.Empty(t, mirrorOnce(a, b).Problems)
+	require.Empty(t, mirrorOnce(b, c).Problems)
+	for topic := range modes {
+		require.Len(t, must(c.records(topic)), 6)
+		b.requireErased(topic, map[uint64]bool{2: true, 3: true})
+		c.requireErased(topic, map[uint64]bool{0: true, 2: true, 3: true})
+	}
+}

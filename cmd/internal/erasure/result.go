@@ -49,9 +49,13 @@ type PendingMember struct {
 }
 
 func (j *job) newResult(source *Cluster) *Result {
-	remains := []string{"backups", "older records that only a mirror's target keeps", "topic names", "the disks of removed nodes"}
-	if len(j.Mirrors) > 0 {
-		remains[1] = "older records that only the targets of other mirrors keep"
+	remains := []string{"backups", "topic names", "the disks of removed nodes"}
+	switch {
+	case j.Selection.Key != nil, j.Selection.All: // a mirror's target finds its older records itself
+	case len(j.Mirrors) > 0:
+		remains = slices.Insert(remains, 1, "older records that only the targets of other mirrors keep")
+	default:
+		remains = slices.Insert(remains, 1, "older records that only a mirror's target keeps")
 	}
 	if j.Selection.Topic == "" {
 		remains = append(remains, "the dead letters of deleted topics")

@@ -16,8 +16,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"time"
 
+	"github.com/logd-io/logd/internal/replica/state/manifest"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/wire/offsets"
 	"github.com/logd-io/logd/internal/wire/record"
@@ -50,6 +50,8 @@ type Leader interface {
 	// Empty trims and erases all records below an offset.
 	Empty(ctx context.Context, p Partition, next uint64) error
 	Erase(ctx context.Context, p Partition, set offsets.Set) error
+	// NoteKey asks the partition's copies to erase a key.
+	NoteKey(ctx context.Context, p Partition, key manifest.ErasedKey) error
 	// DeleteKey appends a tombstone, and returns its offset.
 	DeleteKey(ctx context.Context, p Partition, key []byte) (uint64, error)
 	// Explain returns the caller's text for an error of DeleteKey.
@@ -58,18 +60,15 @@ type Leader interface {
 
 // Plan is an erasure in progress. One goroutine uses it.
 type Plan struct {
+	reader
 	leader     Leader
-	catalog    *catalog.Catalog
 	selection  Selection
 	partitions []*partitionPlan
-
-	confirmedAt time.Time
-	memory      []byte // of the last read
 }
 
 // Find searches for the records, and changes nothing. Offsets need the name of one partition.
 func Find(ctx context.Context, leader Leader, c *catalog.Catalog, s Selection) (*Plan, error) {
-	p := &Plan{leader: leader, catalog: c, selection: s}
+	p := &Plan{reader: reader{catalog: c, confirmLeader: leader.Confirm}, leader: leader, selection: s}
 	if err := p.confirm(ctx); err != nil {
 		return nil, err
 	}
@@ -100,11 +99,6 @@ func Find(ctx context.Context, leader Leader, c *catalog.Catalog, s Selection) (
 		}
 	}
 	return p, nil
-}
-
-func (p *Plan) confirm(ctx context.Context) error {
-	p.confirmedAt = time.Now()
-	return p.leader.Confirm(ctx)
 }
 
 // partitionNames lists the partitions that the selection covers. It goes by the names in the catalog and not by the topic's
@@ -163,4 +157,12 @@ func (p *Plan) Found() (list []*logv1.ErasedRecords) {
 		return slices.Insert(list, 0, &logv1.ErasedRecords{Topic: name})
 	}
 	return list
+}
+
+// RangesOf converts offsets for an entry.
+func RangesOf(set offsets.Set) (ranges []manifest.Range) {
+	for _, r := range set {
+		ranges = append(ranges, manifest.Range{From: record.Offset(r.First), To: record.Offset(r.Next)})
+	}
+	return ranges
 }

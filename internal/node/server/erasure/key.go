@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/logd-io/logd/internal/replica/state/manifest"
 	"github.com/logd-io/logd/internal/wire/offsets"
 	"github.com/logd-io/logd/internal/wire/record"
 )
@@ -39,11 +40,10 @@ func (t *topic) hasStuckTombstone() bool {
 // searchKey looks at the key's records that are new to the plan.
 func (p *partitionPlan) searchKey(ctx context.Context, level int) error {
 	t := p.topics[level]
-	return p.readKey(ctx, t, offsets.Range{First: t.searched, Next: t.next()}, func(r stored) {
+	return p.readKey(ctx, t, p.selection.Key, offsets.Range{First: t.searched, Next: t.next()}, func(r stored) {
 		if record.IsTombstone(r.data) {
 			t.key.noteTombstone(r.offset)
-			hasHeaders := len(record.WithoutAnyHeader(r.data)) < len(r.data)
-			if r.offset < t.cut && hasHeaders { // an erasure removes them, and leaves the tombstone
+			if r.offset < t.cut && r.hasHeaders() { // an erasure removes them, and leaves the tombstone
 				t.pending = offsets.Extend(t.pending, r.offset)
 			}
 		} else if r.offset < t.cut || p.isCopy(level, r) {
@@ -51,6 +51,29 @@ func (p *partitionPlan) searchKey(ctx context.Context, level int) error {
 			t.key.recordEnd = max(t.key.recordEnd, r.offset+1)
 		}
 	})
+}
+
+func (r stored) hasHeaders() bool { return len(record.WithoutAnyHeader(r.data)) < len(r.data) }
+
+// noteKey leaves the key's hash to the copies of each topic that has dropped records, since a copy may still have them.
+// A hash confirms a guess, so the other topics store none.
+func (p *partitionPlan) noteKey(ctx context.Context) error {
+	if err := p.refresh(); err != nil { // the topics may have dropped records during the search
+		return err
+	}
+	for _, t := range p.topics {
+		key := manifest.ErasedKey{Hash: record.HashKey(p.selection.Key), Before: record.Offset(min(t.lowest, t.cut))}
+		if t.exists() && p.catalog.Visibility(&t.info).IsSparse() {
+			key.Before = record.Offset(t.cut)
+		}
+		if key.Before == 0 {
+			continue
+		}
+		if err := p.leader.NoteKey(ctx, t.Partition, key); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // deleteKey appends a tombstone if t needs one. A topic that is sealed, a copy, or short of space refuses it. Its values must be

@@ -111,6 +111,11 @@ func (p *partitionPlan) run(ctx context.Context) error {
 			return err
 		}
 	}
+	if len(p.selection.Key) > 0 { // before the erasure's own compaction, which drops nothing that a copy would miss
+		if err := p.noteKey(ctx); err != nil {
+			return err
+		}
+	}
 	named := p.selection.Offsets
 	hasWork := func(t *topic) bool { return len(t.pending) > 0 || t.hasStuckTombstone() }
 	for len(named) > 0 || slices.ContainsFunc(p.topics, hasWork) {

@@ -28,18 +28,30 @@ type stored struct {
 	data   []byte
 }
 
+// reader reads records on the leader.
+type reader struct {
+	catalog       *catalog.Catalog
+	confirmLeader func(context.Context) error // as Leader.Confirm
+	confirmedAt   time.Time
+	memory        []byte // of the last read
+}
+
+func (p *reader) confirm(ctx context.Context) error {
+	p.confirmedAt = time.Now()
+	return p.confirmLeader(ctx)
+}
+
 // read passes on the records of a range that exist, in any order, and some twice. That includes pinned records, and those of open
 // transactions: to wait for these would let any producer keep a record from being erased.
-func (p *Plan) read(ctx context.Context, t *topic, r offsets.Range, each func(stored)) error {
+func (p *reader) read(ctx context.Context, t *topic, r offsets.Range, each func(stored)) error {
 	if err := p.scan(ctx, t, offsets.Range{First: max(r.First, t.lowest), Next: r.Next}, false, each); err != nil {
 		return err
 	}
 	return p.readPinned(ctx, t, r, each)
 }
 
-// readKey is read for all that the topic stores of the selected key, including tombstones.
-func (p *Plan) readKey(ctx context.Context, t *topic, r offsets.Range, each func(stored)) error {
-	key := p.selection.Key
+// readKey is read for all that the topic stores of a key, including tombstones.
+func (p *reader) readKey(ctx context.Context, t *topic, key []byte, r offsets.Range, each func(stored)) error {
 	// The index hides open records, so a scan reads from the first of them.
 	q := catalog.KeyRange{
 		KeyQuery: catalog.KeyQuery{Key: key, From: record.Offset(r.First), WithDeleted: true, MaxRecords: stepRecords, MaxBytes: stepBytes},
@@ -74,7 +86,7 @@ func (p *Plan) readKey(ctx context.Context, t *topic, r offsets.Range, each func
 }
 
 // current returns t as it is now, unless the search has to end.
-func (p *Plan) current(ctx context.Context, t *topic) (catalog.Topic, error) {
+func (p *reader) current(ctx context.Context, t *topic) (catalog.Topic, error) {
 	err := ctx.Err()
 	if err == nil && time.Since(p.confirmedAt) > confirmPeriod {
 		err = p.confirm(ctx)
@@ -90,39 +102,46 @@ func (p *Plan) current(ctx context.Context, t *topic) (catalog.Topic, error) {
 }
 
 // scan reads a range in order, and skips what retention deletes meanwhile. isPinned says that jobs keep its records.
-func (p *Plan) scan(ctx context.Context, t *topic, r offsets.Range, isPinned bool, each func(stored)) error {
+func (p *reader) scan(ctx context.Context, t *topic, r offsets.Range, isPinned bool, each func(stored)) error {
 	for r.First < r.Next {
-		now, err := p.current(ctx, t)
+		next, err := p.scanOnce(ctx, t, r, isPinned, each)
 		if err != nil {
 			return err
 		}
-		if isPinned {
-			now = now.WithPins()
-		}
-		p.memory = p.memory[:0]
-		batches, err := p.catalog.Records.ReadFrom(now, record.Offset(r.First), stepBytes, p.allocate)
-		if gone, ok := errors.AsType[*commitlog.OutOfRangeError](err); ok && gone.Lowest > r.First {
-			r.First = gone.Lowest
-			continue
-		}
-		if err != nil && isPinned && !p.jobsOf(t).Has(record.Offset(r.First), record.Offset(r.First+1)) {
-			r.First++ // its job has ended meanwhile
-			continue
-		}
-		if err != nil {
-			return err
-		}
-		for _, b := range batches {
-			if err := eachRecord(b, r, each); err != nil {
-				return err
-			}
-		}
-		r.First = uint64(batches[len(batches)-1].Next())
+		r.First = next
 	}
 	return nil
 }
 
-func (p *Plan) allocate(n int) []byte {
+// scanOnce is one read of a scan. It returns the offset at which that goes on.
+func (p *reader) scanOnce(ctx context.Context, t *topic, r offsets.Range, isPinned bool, each func(stored)) (next uint64, _ error) {
+	now, err := p.current(ctx, t)
+	if err != nil {
+		return 0, err
+	}
+	if isPinned {
+		now = now.WithPins()
+	}
+	p.memory = p.memory[:0]
+	batches, err := p.catalog.Records.ReadFrom(now, record.Offset(r.First), stepBytes, p.allocate)
+	if gone, ok := errors.AsType[*commitlog.OutOfRangeError](err); ok && gone.Lowest > r.First {
+		return gone.Lowest, nil
+	}
+	if err != nil && isPinned && !p.jobsOf(t).Has(record.Offset(r.First), record.Offset(r.First+1)) {
+		return r.First + 1, nil // its job has ended meanwhile
+	}
+	if err != nil {
+		return 0, err
+	}
+	for _, b := range batches {
+		if err := eachRecord(b, r, each); err != nil {
+			return 0, err
+		}
+	}
+	return uint64(batches[len(batches)-1].Next()), nil
+}
+
+func (p *reader) allocate(n int) []byte {
 	used := len(p.memory)
 	p.memory = slices.Grow(p.memory, n)[:used+n]
 	return p.memory[used : used+n : used+n]
@@ -144,7 +163,7 @@ func eachRecord(b record.Batch, r offsets.Range, each func(stored)) error {
 
 // readPinned is read for the records that only queues keep. It comes after the read of the others, since retention may have
 // overtaken that.
-func (p *Plan) readPinned(ctx context.Context, t *topic, r offsets.Range, each func(stored)) error {
+func (p *reader) readPinned(ctx context.Context, t *topic, r offsets.Range, each func(stored)) error {
 	if r.First >= r.Next {
 		return nil
 	}
@@ -166,7 +185,7 @@ func (p *Plan) readPinned(ctx context.Context, t *topic, r offsets.Range, each f
 }
 
 // pinned returns the offsets of the pinned records in a range below the lowest offset.
-func (p *Plan) pinned(t *topic, r offsets.Range) offsets.Set {
+func (p *reader) pinned(t *topic, r offsets.Range) offsets.Set {
 	if !t.info.HasPins() {
 		return nil
 	}
@@ -174,7 +193,7 @@ func (p *Plan) pinned(t *topic, r offsets.Range) offsets.Set {
 }
 
 // jobRanges returns the offsets in a range at which any queue has a job, also a dead one.
-func (p *Plan) jobRanges(t *topic, r offsets.Range) (set offsets.Set) {
+func (p *reader) jobRanges(t *topic, r offsets.Range) (set offsets.Set) {
 	if r.First >= r.Next {
 		return nil
 	}
@@ -184,7 +203,7 @@ func (p *Plan) jobRanges(t *topic, r offsets.Range) (set offsets.Set) {
 	return set
 }
 
-func (p *Plan) jobsOf(t *topic) (tables jobs.Tables) {
+func (p *reader) jobsOf(t *topic) (tables jobs.Tables) {
 	for _, q := range p.catalog.Consumers.QueuesOf(t.Row) {
 		tables = append(tables, q.Jobs)
 	}

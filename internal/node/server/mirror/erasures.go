@@ -21,7 +21,7 @@ import (
 
 // This file has both ends of an erasure's way to a copy. pkg/mirror/DESIGN.md has the reasons.
 
-// maxDescribedRanges is the number of ranges at which a description takes no further erasure.
+// maxDescribedRanges is the number of ranges and keys at which a description takes no further erasure.
 const maxDescribedRanges = 20_000
 
 // describeErased adds to the description of t what the mirror needs to know of erasures, and of a record that the copy has refused.
@@ -69,10 +69,13 @@ func (s *Service) describeHistory(ctx context.Context, followed map[uint64]int64
 				if ranges >= maxDescribedRanges {
 					return
 				}
-				ranges += len(e.Ranges)
+				ranges += len(e.Ranges) + len(e.Keys)
 				described := &nodev1.MirrorErasure{TopicId: id, Time: e.Time, All: e.IsAll}
 				for _, r := range e.Ranges {
 					described.Ranges = append(described.Ranges, uint64(r.From), uint64(r.To))
+				}
+				for _, k := range e.Keys {
+					described.Keys = append(described.Keys, &nodev1.MirrorErasedKey{HashHigh: k.Hash[0], HashLow: k.Hash[1], Before: uint64(k.Before)})
 				}
 				d.Erasures = append(d.Erasures, described)
 			}
@@ -105,6 +108,13 @@ func (s *Service) followErasure(ctx context.Context, source string, e *nodev1.Mi
 	if err != nil || erase.Followed <= t.FollowedErasure() {
 		return err
 	}
+	if erase.Keys != nil {
+		return s.followKeys(ctx, by, &t, erase)
+	}
+	return s.eraseInCopy(ctx, by, &t, erase)
+}
+
+func (s *Service) eraseInCopy(ctx context.Context, by call.Caller, t *catalog.Topic, erase manifest.Erase) error {
 	if len(erase.Ranges) > 0 {
 		by.Audit("topic", t.Name, "change", "erase", "ranges", len(erase.Ranges), "all", erase.IsAll)
 	}
@@ -113,7 +123,7 @@ func (s *Service) followErasure(ctx context.Context, source string, e *nodev1.Mi
 			return err
 		}
 	}
-	_, err = s.Replica.Erase(ctx, t.Name, erase)
+	_, err := s.Replica.Erase(ctx, t.Name, erase)
 	if errors.Is(err, replica.ErrTooManyErasures) {
 		return apierr.Overloaded{RetryAfter: time.Second, Why: err.Error(), Limit: "erasures"}
 	}
@@ -131,6 +141,14 @@ func erasureOf(e *nodev1.MirrorErasure, t *catalog.Topic) (manifest.Erase, error
 	for pair := range slices.Chunk(bounds, 2) {
 		if r := (manifest.Range{From: record.Offset(pair[0]), To: min(record.Offset(pair[1]), t.Next)}); r.From < r.To {
 			erase.Ranges = append(erase.Ranges, r)
+		}
+	}
+	if len(e.GetKeys()) > manifest.MaxErasedKeys {
+		return erase, apierr.Invalid{Field: "erasures", Why: fmt.Sprintf("%d keys exceed the limit of %d; split the erasure", len(e.GetKeys()), manifest.MaxErasedKeys)}
+	}
+	for _, k := range e.GetKeys() {
+		if before := min(record.Offset(k.GetBefore()), t.Next); before > 0 {
+			erase.Keys = append(erase.Keys, manifest.ErasedKey{Hash: record.KeyHash{k.GetHashHigh(), k.GetHashLow()}, Before: before})
 		}
 	}
 	erase.IsAll = e.GetAll() && erase.Ranges != nil

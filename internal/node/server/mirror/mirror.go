@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -55,6 +56,7 @@ type Service struct {
 	Protected func() entry.Patterns
 
 	oversized oversizedRecords
+	searches  sync.Map // the id of a copy, and its paused *keySearch
 }
 
 // StartTopic sets the next offset of an empty or missing topic.

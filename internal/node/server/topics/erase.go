@@ -16,6 +16,7 @@ import (
 	"github.com/logd-io/logd/internal/node/server/call"
 	"github.com/logd-io/logd/internal/node/server/erasure"
 	"github.com/logd-io/logd/internal/replica"
+	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/manifest"
 	"github.com/logd-io/logd/internal/wire/offsets"
 	"github.com/logd-io/logd/internal/wire/record"
@@ -169,7 +170,7 @@ func (c *erasing) Empty(ctx context.Context, p erasure.Partition, next uint64) e
 	}
 	c.hasChanged = true
 	// A trim leaves running jobs and the mirrors' copies alone, so the records have to be erased too.
-	_, err := c.commit(ctx, p.Row, manifest.Erase{Topic: p.ID, Ranges: rangesOf(all), IsAll: true})
+	_, err := c.commit(ctx, p.Row, manifest.Erase{Topic: p.ID, Ranges: erasure.RangesOf(all), IsAll: true})
 	return err
 }
 
@@ -177,18 +178,19 @@ func (c *erasing) Erase(ctx context.Context, p erasure.Partition, set offsets.Se
 	// A later record may be a copy that only an earlier one identifies, so the last ranges go first.
 	for _, some := range slices.Backward(slices.Collect(slices.Chunk(set, manifest.MaxRanges))) {
 		c.audit(p.Shown, some)
-		if _, err := c.commit(ctx, p.Row, manifest.Erase{Topic: p.ID, Ranges: rangesOf(some)}); err != nil {
+		if _, err := c.commit(ctx, p.Row, manifest.Erase{Topic: p.ID, Ranges: erasure.RangesOf(some)}); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func rangesOf(set offsets.Set) (ranges []manifest.Range) {
-	for _, r := range set {
-		ranges = append(ranges, manifest.Range{From: record.Offset(r.First), To: record.Offset(r.Next)})
+func (c *erasing) NoteKey(ctx context.Context, p erasure.Partition, key manifest.ErasedKey) error {
+	if c.Catalog.Format() < entry.Format6 { // it has no history
+		return nil
 	}
-	return ranges
+	_, err := c.Replica.Erase(ctx, p.Row, manifest.Erase{Topic: p.ID, Keys: []manifest.ErasedKey{key}})
+	return err
 }
 
 func (c *erasing) audit(topic string, set offsets.Set) {

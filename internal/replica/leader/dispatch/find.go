@@ -48,7 +48,7 @@ func (in *inspection) findByKey(ctx context.Context, q *JobQuery) (JobPage, erro
 	if err := memory.WaitBriefly(ctx, in.t.readBytes(in.Topic.Name)); err != nil {
 		return JobPage{}, err
 	}
-	index, err := in.t.topics.Keys.OffsetsOfKey(in.Topic.ID, q.Key, in.firstJob(q.From), findRows)
+	index, err := in.t.topics.Keys.OffsetsOfKey(in.Topic.ID, record.HashKey(q.Key), in.firstJob(q.From), findRows)
 	if err != nil {
 		return JobPage{}, err
 	}

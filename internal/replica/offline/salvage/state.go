@@ -139,6 +139,9 @@ func (s *State) erase(e *manifest.Erase) {
 		e.Ranges[i].To = min(e.Ranges[i].To, t.Next)
 	}
 	e.Ranges = slices.DeleteFunc(e.Ranges, func(r manifest.Range) bool { return r.From >= r.To })
+	for i := range e.Keys {
+		e.Keys[i].Before = min(e.Keys[i].Before, t.Next)
+	}
 	s.change(entry.Control{Erase: e})
 }
 

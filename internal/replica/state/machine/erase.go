@@ -16,13 +16,15 @@ func (m *Machine) erase(e *manifest.Erase, result *Result) Verdict {
 	t := s.byID.Get(e.Topic)
 	e.KeepsKeys = t.HasKeys()
 	switch {
-	case t == nil && e.Ranges != nil:
+	case t == nil && (e.Ranges != nil || e.Keys != nil):
 		return NotFound
 	case e.Followed != 0 && (t == nil || !t.IsCopy()):
 		// After a promotion, the source's offsets may name this cluster's own records.
 		return NotFollowing
-	case e.Followed != 0 && e.Ranges == nil:
-		s.noteFollowed(t.ID, e.Followed)
+	case slices.ContainsFunc(e.Keys, func(k manifest.ErasedKey) bool { return k.Before > t.Next }):
+		return NotDelivered // a copy would erase records that are appended later
+	case e.Ranges == nil && (e.Followed != 0 || e.Keys != nil):
+		s.noteForCopies(e)
 		return Accepted
 	case e.Ranges != nil && IsRestoring(s.links, t.Name):
 		// The restore would bring the records back, or has yet to copy some of them.
@@ -78,6 +80,17 @@ func (m *Machine) erase(e *manifest.Erase, result *Result) Verdict {
 		s.noteFollowed(t.ID, e.Followed)
 	}
 	return Accepted
+}
+
+// noteForCopies carries out an entry that erases nothing in this cluster.
+func (s *topics) noteForCopies(e *manifest.Erase) {
+	if e.Keys != nil {
+		s.rememberErasure(e)
+		s.Changes++
+	}
+	if e.Followed != 0 {
+		s.noteFollowed(e.Topic, e.Followed)
+	}
 }
 
 // eraseErrorsOfLetters takes the errors from the dead jobs whose dead letters in t are erased. A letter has its job's error too.

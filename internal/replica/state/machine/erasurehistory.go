@@ -13,14 +13,15 @@ import (
 )
 
 // A cluster does not know its mirrors, and a purge forgets an erasure. So from format 6 on, the state keeps a history of the
-// erased ranges, which each copy follows at its own pace. It has no keys, and outlives its topics, as their copies do.
+// erased ranges, which each copy follows at its own pace. It outlives its topics, as their copies do.
 
 // These constants are part of the format.
 const (
 	// maxHistoryWeight bounds the history. Beyond it, the oldest quarter is forgotten.
 	maxHistoryWeight = 500_000
-	// erasureWeight is what an erasure weighs besides its ranges, each of which weighs 1.
+	// erasureWeight is what an erasure weighs besides its ranges, each of which weighs 1, and its keys.
 	erasureWeight = 4
+	keyWeight     = 2
 )
 
 // TopicErasures has the times of some erasures of a partition, as in PastErasure. 0: there is none.
@@ -53,11 +54,16 @@ type PastErasure struct {
 	Time   int64
 	Ranges []manifest.Range
 	IsAll  bool // see manifest.Erase
+	Keys   []manifest.ErasedKey
 }
 
 func (e *PastErasure) key() erasureKey { return erasureKey{e.Topic, e.Time} }
 
-func (e *PastErasure) weight() int { return erasureWeight + len(e.Ranges) }
+func (e *PastErasure) weight() int { return erasureWeight + len(e.Ranges) + keyWeight*len(e.Keys) }
+
+func (e *PastErasure) isRepeatedBy(next *manifest.Erase) bool {
+	return e.IsAll == next.IsAll && slices.Equal(e.Ranges, next.Ranges) && slices.Equal(e.Keys, next.Keys)
+}
 
 type erasureKey struct {
 	topic uint64
@@ -72,6 +78,7 @@ var pastErasureSchema = &table.Schema[erasureKey, PastErasure]{
 		row.Int(c, 2, &e.Time)
 		row.List(c, 3, &e.Ranges, manifest.MaxRanges, (*manifest.Range).Fields)
 		c.Bool(4, &e.IsAll)
+		row.List(c, 5, &e.Keys, manifest.MaxErasedKeys, (*manifest.ErasedKey).Fields)
 	},
 }
 
@@ -83,7 +90,7 @@ type erasureHistory struct {
 
 func (h *erasureHistory) section() section {
 	return section{29, "erasure_history", h.rows, loader(h.rows, func(e *PastErasure) error {
-		if len(e.Ranges) == 0 || slices.ContainsFunc(e.Ranges, func(r manifest.Range) bool { return r.From >= r.To }) {
+		if len(e.Ranges)+len(e.Keys) == 0 || slices.ContainsFunc(e.Ranges, func(r manifest.Range) bool { return r.From >= r.To }) {
 			return errors.New("an erasure has an empty range")
 		}
 		h.weight += e.weight()
@@ -117,19 +124,19 @@ func (m *Machine) ErasuresAfter(id uint64, time int64) iter.Seq[*PastErasure] {
 	return m.topics.erased.history.rows.Range(erasureKey{id, time + 1}, erasureKey{id, math.MaxInt64})
 }
 
-// rememberErasure adds an erasure with ranges to the history.
+// rememberErasure adds an erasure with ranges or keys to the history.
 func (s *topics) rememberErasure(e *manifest.Erase) {
 	h := &s.erased.history
 	t := s.byID.Edit(e.Topic)
 	// The leader repeats an entry that has many jobs.
-	if last := h.rows.Get(erasureKey{t.ID, t.Erasures.Last}); last != nil && last.IsAll == e.IsAll && slices.Equal(last.Ranges, e.Ranges) {
+	if last := h.rows.Get(erasureKey{t.ID, t.Erasures.Last}); last != nil && last.isRepeatedBy(e) {
 		return
 	}
 	t.Erasures.Last = max(e.Time, t.Erasures.Last+1)
 	if t.IsCopy() {
 		t.Erasures.LastAsCopy = t.Erasures.Last
 	}
-	h.weight += h.rows.Insert(PastErasure{t.ID, t.Erasures.Last, slices.Clone(e.Ranges), e.IsAll}).weight()
+	h.weight += h.rows.Insert(PastErasure{t.ID, t.Erasures.Last, slices.Clone(e.Ranges), e.IsAll, slices.Clone(e.Keys)}).weight()
 	if h.weight > maxHistoryWeight {
 		s.forgetErasures(maxHistoryWeight / 4 * 3)
 	}

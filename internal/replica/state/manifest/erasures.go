@@ -14,6 +14,8 @@ const (
 	MaxErasures = 100_000
 	// MaxRanges is the most ranges in an Erase.
 	MaxRanges = 10_000
+	// MaxErasedKeys is the most keys in an Erase.
+	MaxErasedKeys = 10_000
 )
 
 // Range is the offsets [From, To).
@@ -23,6 +25,20 @@ type Range struct{ From, To record.Offset }
 func (r *Range) Fields(c *row.Codec) {
 	row.Int(c, 1, &r.From)
 	row.Int(c, 2, &r.To)
+}
+
+// ErasedKey asks a topic's copies to erase their records of a key below an offset. The topic itself had dropped some records
+// there, so it cannot name their offsets.
+type ErasedKey struct {
+	Hash   record.KeyHash
+	Before record.Offset
+}
+
+// Fields is the stored form of an erased key.
+func (k *ErasedKey) Fields(c *row.Codec) {
+	row.Int(c, 1, &k.Hash[0])
+	row.Int(c, 2, &k.Hash[1])
+	row.Int(c, 3, &k.Before)
 }
 
 // Erase replaces records by placeholders, and asks for a purge. Without ranges, it only asks for the purge.
@@ -40,6 +56,8 @@ type Erase struct {
 	IsAll bool
 	// Followed is the time of the erasure in the copy's source that this one repeats. Without ranges, it only notes that time.
 	Followed int64
+	// Keys only enter the history. Without ranges, the entry then asks for no purge.
+	Keys []ErasedKey
 }
 
 // Fields is the stored form of an Erase.
@@ -50,6 +68,7 @@ func (e *Erase) Fields(c *row.Codec) {
 	c.String(4, &e.Searched)
 	c.Bool(5, &e.IsAll)
 	row.Int(c, 6, &e.Followed)
+	row.List(c, 7, &e.Keys, MaxErasedKeys, (*ErasedKey).Fields)
 }
 
 // Erasure is a range of records that read as placeholders, though files may still hold them.

@@ -2,16 +2,17 @@ package catalog
 
 import "github.com/logd-io/logd/internal/wire/record"
 
-// KeyOffsets is a page of the offsets at which a key may have jobs.
+// KeyOffsets is a page of the offsets of a key's records.
 type KeyOffsets struct {
-	Offsets []record.Offset // ascending
-	More    bool
-	Next    record.Offset // with More, where the next page begins
+	Offsets    []record.Offset // of those that may be jobs; ascending
+	Tombstones []record.Offset
+	More       bool
+	Next       record.Offset // with More, where the next page begins
 }
 
 // OffsetsOfKey looks at up to n rows of a key from an offset on, as queues see the topic: with pinned records, and with those that
 // a tombstone has deleted. It reads no record, so an offset may be unpinned by now. Its errors are those of ReadKey.
-func (ks *Keys) OffsetsOfKey(id uint64, key []byte, from record.Offset, n int) (page KeyOffsets, _ error) {
+func (ks *Keys) OffsetsOfKey(id uint64, hash record.KeyHash, from record.Offset, n int) (page KeyOffsets, _ error) {
 	err := ks.withKeys(id, func(readable *topicKeys) error {
 		k := *readable // withKeys compares the floor of the original
 		if from < k.Pins.To {
@@ -20,11 +21,13 @@ func (ks *Keys) OffsetsOfKey(id uint64, key []byte, from record.Offset, n int) (
 			}
 			k.Topic = k.WithPins()
 		}
-		rows, err := k.find(&KeyQuery{Key: key, WithDeleted: true, From: from, MaxRecords: n}, new(record.Offset))
+		rows, err := k.find(hash, &KeyQuery{WithDeleted: true, From: from, MaxRecords: n}, new(record.Offset))
 		page = KeyOffsets{More: len(rows) > n}
 		for _, r := range rows[:min(len(rows), n)] {
 			page.Next = r.Offset + 1
-			if !r.IsTombstone {
+			if r.IsTombstone {
+				page.Tombstones = append(page.Tombstones, r.Offset)
+			} else {
 				page.Offsets = append(page.Offsets, r.Offset)
 			}
 		}

@@ -57,12 +57,12 @@ func (ks *Keys) ReadKeyRange(id uint64, q KeyRange) (page KeyPage, _ error) {
 
 // findRange returns the rows of a page in its order, and at least one more if there is one.
 func (k *topicKeys) findRange(q *KeyRange, since *record.Offset) ([]pack.KeyRow, error) {
+	hash := record.HashKey(q.Key)
 	hasOneRecord := k.Config.Keys == record.KeysNewest && !q.WithDeleted
 	if !q.NewestFirst || hasOneRecord {
-		rows, err := k.find(&q.KeyQuery, since)
+		rows, err := k.find(hash, &q.KeyQuery, since)
 		return slices.DeleteFunc(rows, func(r pack.KeyRow) bool { return r.Offset >= q.Until }), err
 	}
-	hash := record.HashKey(q.Key)
 	if !q.WithDeleted && k.Keys.TombstoneEnd > 0 {
 		// A tombstone beyond the range deletes the records in it too.
 		tombstone, ok, err := k.last(hash, k.runs(), true)

@@ -353,7 +353,7 @@ func (ks *Keys) ReadKey(id uint64, q KeyQuery) (page KeyPage, _ error) {
 			return err
 		}
 		k.patience = q.Patience
-		rows, err := k.find(&q, &page.Since)
+		rows, err := k.find(record.HashKey(q.Key), &q, &page.Since)
 		rows = slices.DeleteFunc(rows, func(r pack.KeyRow) bool { return r.Offset >= end })
 		var batch record.Batch
 		for size := 0; len(rows) > 0 && err == nil && !page.More; rows = rows[1:] {
@@ -379,9 +379,8 @@ func (ks *Keys) ReadKey(id uint64, q KeyQuery) (page KeyPage, _ error) {
 	return page, err
 }
 
-// find returns the rows of a page, and at least one more if there is one.
-func (k *topicKeys) find(q *KeyQuery, since *record.Offset) (rows []pack.KeyRow, _ error) {
-	hash := record.HashKey(q.Key)
+// find returns the rows of a page, and at least one more if there is one. hash stands for q.Key.
+func (k *topicKeys) find(hash record.KeyHash, q *KeyQuery, since *record.Offset) (rows []pack.KeyRow, _ error) {
 	runs := k.runs()
 	limit := max(q.MaxRecords, 1) + 1
 	if onlyNewest := q.OnlyNewest || k.Config.Keys == record.KeysNewest; !q.WithDeleted && (onlyNewest || k.Keys.TombstoneEnd > 0) {
