@@ -68,13 +68,13 @@ func (c Control) NeededFormat() int {
 	switch {
 	case c.Jump != nil:
 		return Format6
-	case c.Erase != nil && (c.Erase.IsAll || c.Erase.Followed != 0):
+	case c.Erase != nil && (c.Erase.IsAll || c.Erase.Followed != 0 || c.Erase.Keys != nil):
 		return Format6
 	case c.CutChecks() != nil, c.Erase != nil && (c.Erase.Time != 0 || c.Erase.Searched != ""):
 		return Format5
 	case c.Consumer != nil && c.Consumer.Op == NoteDeleted:
 		return Format6
-	case c.Keep != nil && c.Keep.Op == NoteStart, c.Consumer != nil && c.Consumer.IsByReader:
+	case c.Keep != nil && c.Keep.Op >= NoteStart, c.Consumer != nil && c.Consumer.IsByReader:
 		return Format6
 	case c.Topic != nil:
 		return c.Topic.neededFormat()
@@ -106,7 +106,7 @@ func (c *MirrorChange) NeededFormat() (format int) {
 
 func (b *Binding) neededFormat() int {
 	return max(
-		needIf(Format6, b.AwaitsQueues || b.DeletedQueues != "" || b.Tombstones.KeptNullsEnd != 0),
+		needIf(Format6, b.AwaitsQueues || b.DeletedQueues != "" || b.AgeRaises != nil || b.Tombstones.KeptNullsEnd != 0),
 		needIf(Format5, b.Tombstones != SourceTombstones{}),
 		needIf(FormatExtended, b.AppendOnlyFrom != 0 || b.Keys.DoubtfulBefore != 0),
 		DoubtsFormat(b.Config, b.Keys.DoubtfulBefore, b.Keys.RevivedBefore),
