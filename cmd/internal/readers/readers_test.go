@@ -96,9 +96,7 @@ func TestAllReaders(t *testing.T) {
 
 func testPlace(t *testing.T, tb table, p place) {
 	s := startSite(t, p)
-	for _, sub := range s.subjects {
-		s.create(sub)
-	}
+	s.createAll()
 	s.requireCompressed()
 	s.pin()
 	s.settle()

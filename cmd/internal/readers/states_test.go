@@ -41,6 +41,7 @@ type state struct {
 	successor   successor // what follows the subject
 	isPinned    bool      // retention passes the subject, but its job keeps it
 	isLarge     bool      // the subject has 8 MiB, so a Kafka client writes it
+	isGap       bool      // a restore leaves the subject's offset out
 	transaction fate      // of the Kafka transaction that writes the subject
 
 	// isNull makes the tombstone begin as a null value, which change must turn into one.
@@ -92,6 +93,8 @@ var states = []state{
 	{name: "aborted", transaction: aborts},
 	{name: "aborted, keys", keys: client.KeysHistory, transaction: aborts},
 	{name: "aborted, compacted", keys: client.KeysNewest, transaction: aborts, change: compact},
+	{name: "gap", isGap: true},
+	{name: "gap, keys", keys: client.KeysHistory, isGap: true},
 }
 
 var largeValue = sync.OnceValue(func() []byte { return largetest.Value(largetest.MaxValue) })
@@ -186,7 +189,7 @@ func (sub *subject) written(offset uint64) *logv1.Record {
 	if offset > subjectOffset && !isSuccessor {
 		r.Key = fmt.Append(nil, "other", offset)
 	}
-	if sub.isCompressed && (offset == subjectOffset || offset == nextOffset) {
+	if sub.isCompressed && (offset == subjectOffset && !sub.isGap || offset == nextOffset) {
 		r.Value = append(r.Value, padding...)
 	}
 	if offset == subjectOffset && sub.isTombstone || isSuccessor && sub.successor == deletesKey {
@@ -224,8 +227,8 @@ func timeOf(offset uint64) time.Time {
 	return time.Date(2024, time.March, 1, int(offset), 0, 0, 0, time.UTC)
 }
 
-// create makes the subject's topic, with its records and its queue.
-func (s *site) create(sub *subject) {
+// begin makes the subject's topic, with the records before the subject.
+func (s *site) begin(sub *subject) {
 	settings := client.TopicSettings{Partitions: &sub.partitions}
 	if sub.keys != logv1.KeyMode_KEY_MODE_UNSPECIFIED {
 		settings.Keys = &sub.keys
@@ -242,8 +245,17 @@ func (s *site) create(sub *subject) {
 	require.NoError(s.t, err)
 	s.fillOtherPartitions(sub)
 	s.appendRecords(sub, olderOffset)
+}
+
+// create makes the subject's topic, with its records and its queue. That of a gap exists already.
+func (s *site) create(sub *subject) {
+	if !sub.isGap {
+		s.begin(sub)
+	}
 	sub.appended = time.Now()
 	switch {
+	case sub.isGap:
+		s.appendRecords(sub, nextOffset)
 	case sub.isLarge:
 		largetest.Write(s.t, s.Kafka(), sub.kafkaRecord())
 		s.appendRecords(sub, nextOffset)
@@ -255,7 +267,7 @@ func (s *site) create(sub *subject) {
 	}
 	s.appendRecords(sub, lastOffset)
 
-	if sub.transaction == noTransaction { // nothing tells the append time of an open record
+	if sub.transaction == noTransaction && !sub.isGap { // nothing tells the append time of an open record
 		// This read goes to a node. A proxy would remember the record for a second, also after its erasure.
 		stored, err := s.direct(s.Nodes()[0]).Topic(sub.partitionName()).WithTimes().ReadLinearizable(s.ctx, subjectOffset)
 		require.NoError(s.t, err)
@@ -263,6 +275,14 @@ func (s *site) create(sub *subject) {
 	}
 	if sub.allowsQueues() {
 		s.startWork(sub)
+	}
+}
+
+// createAll creates the topics of all subjects.
+func (s *site) createAll() {
+	s.restoreWithGaps()
+	for _, sub := range s.subjects {
+		s.create(sub)
 	}
 }
 

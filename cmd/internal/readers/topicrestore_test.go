@@ -13,7 +13,9 @@ import (
 	"github.com/logd-io/logd/internal/clients/cli"
 	"github.com/logd-io/logd/internal/replica/export"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/pkg/agent"
+	"github.com/logd-io/logd/pkg/devcluster"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
@@ -24,9 +26,7 @@ func TestARestoredTopicReadsLikeAnImport(t *testing.T) {
 	tb := loadTable(t)
 	s := startSite(t, inPack)
 	s.subjects = slices.DeleteFunc(s.subjects, func(sub *subject) bool { return sub.partitions == 1 || !tb.says(sub.name, beforePurge) })
-	for _, sub := range s.subjects {
-		s.create(sub)
-	}
+	s.createAll()
 	s.pin()
 	s.settle()
 	s.endTransactions()
@@ -44,12 +44,11 @@ func TestARestoredTopicReadsLikeAnImport(t *testing.T) {
 
 	for name, source := range map[string]func() (topicrestore.Source, error){
 		"bucket": func() (topicrestore.Source, error) { return topicrestore.Source{Bucket: store}, nil },
-		"backup": func() (topicrestore.Source, error) {
-			x, err := export.NewReader(bytes.NewReader(file.Bytes()))
-			return topicrestore.Source{Backup: x}, err
-		},
+		"backup": fromBackup(file.Bytes()),
 	} {
-		r := &round{site: s, table: tb, moment: beforePurge, copies: copies{clusters: map[origin]*copyCluster{imported: s.restoreTopics(source)}}}
+		target := s.startCopy(nil)
+		s.restoreTopics(target.Cluster, source, 0)
+		r := &round{site: s, table: tb, moment: beforePurge, copies: copies{clusters: map[origin]*copyCluster{imported: target}}}
 		for _, sub := range s.subjects {
 			t.Run(name+"/"+sub.topic, func(t *testing.T) {
 				for _, column := range readers {
@@ -62,14 +61,37 @@ func TestARestoredTopicReadsLikeAnImport(t *testing.T) {
 	}
 }
 
-// restoreTopics restores the topics of all subjects into a new cluster, several at once.
-func (s *site) restoreTopics(source func() (topicrestore.Source, error)) *copyCluster {
-	target := s.startCopy(nil)
+func fromBackup(file []byte) func() (topicrestore.Source, error) {
+	return func() (topicrestore.Source, error) {
+		x, err := export.NewReader(bytes.NewReader(file))
+		return topicrestore.Source{Backup: x}, err
+	}
+}
+
+// restoreWithGaps begins the topics of the gaps in another cluster, and restores them into the site. That does not know where
+// they have ended, so they jump.
+func (s *site) restoreWithGaps() {
+	other := s.startCopy(nil)
+	origin := &site{t: s.t, ctx: s.ctx, proxy: other.proxy}
+	for _, sub := range s.subjects {
+		if sub.isGap {
+			origin.begin(sub)
+			origin.subjects = append(origin.subjects, sub)
+		}
+	}
+	var file bytes.Buffer
+	require.NoError(s.t, writeBackup(s.ctx, origin.proxy, "", &file))
+	require.NoError(s.t, other.Close())
+	origin.restoreTopics(s.Cluster, fromBackup(file.Bytes()), nextOffset)
+}
+
+// restoreTopics restores the topics of all subjects into a cluster, several at once.
+func (s *site) restoreTopics(target *devcluster.Cluster, source func() (topicrestore.Source, error), jumpTo record.Offset) {
 	f := target.Files(tlsconf.RoleAdmin)
 	var restores errgroup.Group
 	restores.SetLimit(6)
 	for _, sub := range s.subjects {
-		o := topicrestore.Options{Topic: sub.topic, WorkDir: s.t.TempDir(), Approve: func(*topicrestore.Plan) error { return nil }}
+		o := topicrestore.Options{Topic: sub.topic, WorkDir: s.t.TempDir(), JumpTo: jumpTo, Approve: func(*topicrestore.Plan) error { return nil }}
 		restores.Go(func() (err error) {
 			o.Source, err = source()
 			if err != nil {
@@ -81,5 +103,4 @@ func (s *site) restoreTopics(source func() (topicrestore.Source, error)) *copyCl
 		})
 	}
 	require.NoError(s.t, restores.Wait())
-	return target
 }
