@@ -129,36 +129,6 @@ func TestANeighbourDeletesNoJobAndKeepsHalfOfTheSize(t *testing.T) {
 	})
 }
 
-func TestAReadersQueueNeverMakesProducesFail(t *testing.T) {
-	withQueue(t, replica.Retain{Bytes: 1 << 20}, record.TopicConfig{}, func(t *testing.T, c keepCluster) {
-		s := sized(c.cluster)
-		spy := record.Consumer{Topic: "clicks", Name: "spy", Queue: true}
-		s.create("clicks", record.TopicConfig{})
-		c.ensure(spy, dispatch.Caller{IsReader: true})
-		s.fill("mail", 600)
-		for range 4 {
-			s.fill("clicks", 400)
-			c.pass(2)
-			require.False(t, s.topic("clicks").IsFull || c.topic().IsFull, "a produce would fail")
-		}
-		unfinished, lost := c.count(spy)
-		require.InDelta(t, 448, unfinished, 64, "an eighth below its level")
-		require.EqualValues(t, 1600, unfinished+lost)
-		_, _, err := c.queues().Receive(t.Context(), dispatch.Caller{}, spy, dispatch.ReceiveRequest{})
-		require.Equal(t, apierr.JobsLost{Topic: "clicks", Queue: "spy", Jobs: lost}, err)
-		got, _, err := c.queues().Receive(t.Context(), dispatch.Caller{}, spy, dispatch.ReceiveRequest{})
-		require.NoError(t, err)
-		require.EqualValues(t, lost, got[0].Receipt.Offset)
-
-		c.ensure(spy, dispatch.Caller{}) // the topic's owner answers for it
-		s.fill("clicks", 400)
-		c.pass(2)
-		require.True(t, s.topic("clicks").IsFull)
-		_, lostLater := c.count(spy)
-		require.Equal(t, lost, lostLater)
-	})
-}
-
 func TestJobsPastTheirAgeStopTheirTopicBeforeTheDiskIsFull(t *testing.T) {
 	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {

@@ -48,7 +48,7 @@ func (w *world) checkWriters(t *topic, s *seenTopic) {
 		if got == nil || r.isErased || r.isTombstone {
 			continue
 		}
-		writer := principal
+		writer := admin
 		if r.isFromCluster {
 			writer = ""
 		}

@@ -3,6 +3,9 @@ package deletions
 import (
 	"context"
 	"fmt"
+	"net"
+	"os"
+	"path/filepath"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -28,13 +31,12 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
-// principal makes all calls.
-const principal = "admin"
-
 // cluster is a set of whole nodes, with their disks and network in memory.
 type cluster struct {
 	t       *testing.T
+	site    int // tells the addresses of several clusters apart
 	network *network
+	ca      *tlstest.CA
 	admin   *tlsconf.Source
 	certs   tlsconf.Files // those of admin
 	nodes   []*node
@@ -58,20 +60,30 @@ type node struct {
 func (n *node) isDown() bool { return n.agent == nil }
 
 func startCluster(t *testing.T, voters, firstFormat int) *cluster {
-	c := &cluster{t: t, firstFormat: firstFormat, network: &network{listeners: map[string]*bufconn.Listener{}}}
+	c := newCluster(t, 0, voters, firstFormat)
 	t.Cleanup(func() {
-		for _, n := range c.running() {
-			c.kill(n)
-		}
+		c.close()
 		time.Sleep(time.Minute) // goroutines that sleep must end before the bubble does
 	})
+	for _, n := range c.nodes {
+		c.start(n)
+	}
+	return c
+}
+
+// newCluster returns a cluster whose nodes are down.
+func newCluster(t *testing.T, site, voters, firstFormat int) *cluster {
+	c := &cluster{t: t, site: site, firstFormat: firstFormat, network: &network{listeners: map[string]*bufconn.Listener{}}}
+	policyFile := filepath.Join(t.TempDir(), "policy.csv")
+	require.NoError(t, os.WriteFile(policyFile, []byte(policy), 0o600))
 	for i := range voters {
 		file := config.DefaultNode()
 		file.Name = fmt.Sprint("node", i+1)
 		file.DataDir = "/data"
-		file.BindAddr = fmt.Sprint("127.0.0.", i+1)
+		file.BindAddr = fmt.Sprintf("127.0.%d.%d", site, i+1)
+		file.ACL.Policy = policyFile
 		file.BootstrapExpect = voters
-		file.RetryJoin = []string{"127.0.0.1:8401"}
+		file.RetryJoin = []string{fmt.Sprintf("127.0.%d.1:8401", site)}
 		file.GossipKey = membership.GenerateKey()
 		file.Raft.HeartbeatTimeout = 3 * time.Second // heartbeats are most of the cost of virtual time
 		file.Log.SegmentSize = 64 * config.KiB
@@ -80,21 +92,31 @@ func startCluster(t *testing.T, voters, firstFormat int) *cluster {
 		c.nodes = append(c.nodes, &node{voter: &voter{file: &file}, disk: memfs.New()})
 	}
 	c.issueCertificates()
-	for _, n := range c.nodes {
+	return c
+}
+
+func (c *cluster) close() {
+	for _, n := range c.running() {
+		c.kill(n)
+	}
+}
+
+func (c *cluster) restart() {
+	for _, n := range c.running() {
+		c.stop(n)
 		c.start(n)
 	}
-	return c
 }
 
 // issueCertificates gives the nodes and the client certificates for an hour. All nodes are down.
 func (c *cluster) issueCertificates() {
-	ca := tlstest.NewCA(c.t, "test")
-	c.certs = ca.Files(c.t, tlsconf.RoleAdmin, principal)
+	c.ca = tlstest.NewCA(c.t, "test")
+	c.certs = c.ca.Files(c.t, tlsconf.RoleAdmin, admin)
 	var err error
 	c.admin, err = tlsconf.Load(c.certs)
 	require.NoError(c.t, err)
 	for _, n := range c.nodes {
-		certs := ca.Files(c.t, tlsconf.RoleStorage, n.file.Name)
+		certs := c.ca.Files(c.t, tlsconf.RoleStorage, n.file.Name)
 		n.file = new(changed(*n.file, change{"TLS": config.TLS{CAFile: certs.CA, CertFile: certs.Cert, KeyFile: certs.Key}}))
 		require.NoError(c.t, n.file.Validate())
 	}
@@ -114,17 +136,43 @@ func (c *cluster) start(n *node) {
 		},
 	})
 	require.NoError(c.t, err)
-	n.client, err = client.Dial(a.Addr(), c.admin.Client(tlsconf.ALPNgRPC, tlsconf.RoleStorage, n.file.Name),
-		grpc.WithStaticStreamWindowSize(4<<20), grpc.WithStaticConnWindowSize(4<<20),
-		grpc.WithContextDialer(c.network.dialTCP))
-	require.NoError(c.t, err)
 	ctx, drain := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
 	n.agent, n.drain, n.ended = a, drain, ended
+	n.client = c.dial(n, c.admin)
 	go func() {
 		defer close(ended)
 		ended <- a.Run(ctx)
 	}()
+}
+
+func (c *cluster) dial(n *node, certs *tlsconf.Source) *client.Client {
+	cl, err := client.Dial(n.agent.Addr(), certs.Client(tlsconf.ALPNgRPC, tlsconf.RoleStorage, n.file.Name),
+		grpc.WithStaticStreamWindowSize(4<<20), grpc.WithStaticConnWindowSize(4<<20),
+		grpc.WithContextDialer(c.network.dialTCP))
+	require.NoError(c.t, err)
+	return cl
+}
+
+// callAs calls the leader with a principal's certificate.
+func (c *cluster) callAs(ctx context.Context, principal string, send func(context.Context, *client.Client) error) error {
+	if principal == admin {
+		return send(ctx, c.leader().client)
+	}
+	certs, err := tlsconf.Load(c.ca.Files(c.t, tlsconf.RoleClient, principal))
+	require.NoError(c.t, err)
+	cl := c.dial(c.leader(), certs)
+	defer func() { assert.NoError(c.t, cl.Close()) }()
+	return send(ctx, cl)
+}
+
+// endpoint returns the settings with which a mirror reaches the nodes.
+func (c *cluster) endpoint() config.MirrorCluster {
+	e := config.MirrorCluster{TLS: config.TLS{CAFile: c.certs.CA, CertFile: c.certs.Cert, KeyFile: c.certs.Key}}
+	for _, n := range c.nodes {
+		e.Addresses = append(e.Addresses, net.JoinHostPort(n.file.BindAddr, fmt.Sprint(n.file.Ports.RPC)))
+	}
+	return e
 }
 
 // connect returns the flags with which a command reaches the leader.

@@ -32,7 +32,9 @@ func (w *world) setQueue(t *topic, name string, c change) {
 		q := t.queues[name]
 		if q == nil {
 			q = w.addQueue(t, name)
+			q.isOfReader = true
 		}
+		q.isOfReader = q.isOfReader && w.caller == reader
 		next := withDefaults(changed(q.config, c))
 		if (next.RateLimit > 0 || next.Cron != "") && t.config.Partitions > 0 {
 			w.violation("not refused", "queue %s/%s has %+v with %v", t.name, name, next, t.config)

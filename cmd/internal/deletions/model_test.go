@@ -89,7 +89,7 @@ type item struct {
 	isAborted   bool
 
 	priority      uint32
-	requestID     string
+	requestID     requestID
 	onlyQueue     string  // other queues skip it
 	letter        *letter // nil unless it is one
 	isFromCluster bool    // it is a tick or a dead letter
@@ -101,10 +101,11 @@ type item struct {
 }
 
 type queue struct {
-	name    string
-	config  record.QueueConfig
-	jobs    map[uint64]*job // the unfinished and the dead ones
-	reached uint64          // the queue has certainly read its topic up to here
+	name       string
+	config     record.QueueConfig
+	jobs       map[uint64]*job // the unfinished and the dead ones
+	isOfReader bool            // only principals that may not produce have created and set it
+	reached    uint64          // the queue has certainly read its topic up to here
 
 	lastTick  time.Time // or the start of the series
 	resumedAt time.Time

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	"github.com/logd-io/logd/internal/wire/record"
@@ -20,6 +21,8 @@ import (
 // redrives, which must append nothing.
 
 const redrivePrefix = "redrive."
+
+type requestID struct{ principal, id string }
 
 // newJob returns a job with an id, and a forged writer. A priority of 0 is none.
 func newJob(t *topic, key string, priority uint32, delay time.Duration) *logv1.NewJob {
@@ -51,7 +54,7 @@ func (w *world) add(t *topic, fresh ...*logv1.NewJob) {
 		batch := t.next()
 		for i, j := range jobs {
 			if w.isAppended(t, j, res.Results[i]) {
-				r := &item{batch: batch, key: string(j.Record.Key), value: j.Record.Value, appendedAt: now, requestID: j.RequestId, priority: j.GetPriority()}
+				r := &item{batch: batch, key: string(j.Record.Key), value: j.Record.Value, appendedAt: now, requestID: requestID{w.caller, j.RequestId}, priority: j.GetPriority()}
 				r.schedule(time.Duration(j.GetDelayMs()) * time.Millisecond)
 				t.append(r)
 			}
@@ -59,9 +62,28 @@ func (w *world) add(t *topic, fresh ...*logv1.NewJob) {
 	})
 }
 
+// produceOnce sends a job's record and request id with Produce.
+func (w *world) produceOnce(t *topic, j *logv1.NewJob) {
+	var got logv1.AddJobResult
+	now := time.Now()
+	w.call("produce once", fmt.Sprintf("%s at %d: %s", t.name, t.next(), j.RequestId), func(ctx context.Context, cl *client.Client) error {
+		ctx = metadata.AppendToOutgoingContext(ctx, "logd-request-id", j.RequestId)
+		res, err := logv1.NewTopicsClient(cl.Conn()).Produce(ctx, &logv1.TopicProduceRequest{Topic: t.shown, Record: j.Record})
+		if apierr.ReasonOf(err) == apierr.ReasonRequestIDReused {
+			w.violation("request id taken", "%s has used %q for no other record: %v", w.caller, j.RequestId, err)
+		}
+		got.Offset, got.Duplicate = res.GetOffset(), res.GetDuplicate()
+		return err
+	}, func() {
+		if w.isAppended(t, j, &got) {
+			t.append(&item{batch: t.next(), key: string(j.Record.Key), value: j.Record.Value, appendedAt: now, requestID: requestID{w.caller, j.RequestId}})
+		}
+	})
+}
+
 // isAppended judges the result of a job, and returns whether it has a new record.
 func (w *world) isAppended(t *topic, j *logv1.NewJob, got *logv1.AddJobResult) bool {
-	first := slices.IndexFunc(t.records, func(r *item) bool { return r.requestID == j.RequestId })
+	first := slices.IndexFunc(t.records, func(r *item) bool { return r.requestID == requestID{w.caller, j.RequestId} })
 	switch {
 	case got.Error != nil:
 		reason := apierr.Reason(got.Error.Reason)

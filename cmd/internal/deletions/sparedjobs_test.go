@@ -19,8 +19,8 @@ import (
 // This file has the rule of "Keep unfinished jobs" in docs/guides/queues.md: only a topic's own limits delete its jobs. Each job
 // finishes, dies, is ended by a call or by those limits, or is reported by JOBS_LOST.
 
-// jobYielded needs a week without workers, which only TestAnAbandonedQueueYields has for certain.
-const jobYielded cause = "the yielding of an abandoned queue"
+// jobYielded needs a reader's queue or a week without workers, which only the tests of those have for certain.
+const jobYielded cause = "the yielding of a queue"
 
 // sparesJobs reports whether jobs keep their records without keep_unfinished.
 func (m *model) sparesJobs() bool { return m.format >= entry.Format6 }
@@ -57,11 +57,11 @@ func (m *model) mayLose(t *topic, q *queue, j *job) []cause {
 	})
 }
 
-// mayYield follows: a queue yields "if no worker has taken a job for seven days", and only under the cluster's size.
+// mayYield follows: a queue yields "if no worker has taken a job for seven days" or if a reader has created it, and only under the cluster's size.
 func (m *model) mayYield(t *topic, q *queue, j *job, v view) bool {
 	isSpared := j.state == logv1.JobState_JOB_STATE_LEASED || j.state == logv1.JobState_JOB_STATE_SCHEDULED && j.dueAt.After(time.Now())
 	isAbandoned := m.longestStop >= week-time.Hour && !q.config.Paused
-	return m.sparesJobs() && isAbandoned && !isSpared && !isExempt(t.config) && v.cluster.Size > 0
+	return m.sparesJobs() && (isAbandoned || q.isOfReader) && !isSpared && !isExempt(t.config) && v.cluster.Size > 0
 }
 
 // sizeBesideJobs returns a lower bound of what the cluster's size leaves to other records: "Jobs count first, but other records
@@ -109,6 +109,38 @@ func jobsUnderTheirAge(w *world, t *topic, detour func() bool) {
 	}
 }
 
+// produceThird appends a third of the small cluster's size, and lets retention notice it.
+func (w *world) produceThird(t *topic) {
+	w.produce(t, smallCluster/3, 0, "")
+	w.sleep(2 * time.Second)
+}
+
+// fillWithJobs produces until the topic refuses.
+func (w *world) fillWithJobs(t *topic) {
+	for i := 0; !w.isRefused; i++ {
+		require.Less(w.t, i, 8, "the jobs of a queue that does not yield fill the topic")
+		w.produceThird(t)
+	}
+}
+
+// receiveLoss follows: after a queue has yielded jobs, its next receive fails once with JOBS_LOST.
+func (w *world) receiveLoss(t *topic, q *queue, yielded int) {
+	if yielded > 0 {
+		w.callQueue("receive", t, q.name, "", func(ctx context.Context, cq *client.Queue) error {
+			_, err := cq.Receive(ctx, client.ReceiveOptions{})
+			info, _ := apierr.From(err)
+			if lost, _ := errors.AsType[apierr.JobsLost](info.Err()); int(lost.Jobs) != yielded {
+				w.violation("loss not reported", "queue %s has yielded %d jobs, and a receive got: %v", q.name, yielded, err)
+			}
+			return err
+		}, func() {})
+	}
+	w.work(t, q, ack)
+	require.False(w.t, w.isRefused)
+}
+
+func never() bool { return false }
+
 func withOneTopic(t *testing.T, test func(*world, *topic)) map[string]int {
 	counts := map[string]int{}
 	testutil.Bubble(t, func(t *testing.T) {
@@ -121,7 +153,6 @@ func withOneTopic(t *testing.T, test func(*world, *topic)) map[string]int {
 }
 
 func TestOnlyATopicsOwnLimitsDeleteItsJobs(t *testing.T) {
-	never := func() bool { return false }
 	require.NotZero(t, withOneTopic(t, func(w *world, t *topic) { jobsUnderTheCluster(w, t, never) })["spared by the cluster's limits"])
 	require.NotZero(t, withOneTopic(t, func(w *world, t *topic) { jobsUnderTheirAge(w, t, never) })["spared dead job"])
 }
@@ -131,31 +162,16 @@ func TestAnAbandonedQueueYields(t *testing.T) {
 		w.shareSmallCluster()
 		q := w.newQueue(t, nil, 0)
 		w.produce(t, 500, 30*24*time.Hour, "")
-		produce := func() {
-			w.produce(t, smallCluster/3, 0, "")
-			w.sleep(2 * time.Second)
-		}
-		for i := 0; !w.isRefused; i++ {
-			require.Less(w.t, i, 8, "the jobs of a queue with workers fill the topic")
-			produce()
-		}
+		w.fillWithJobs(t)
 		accepted := len(q.jobs)
 		w.stopFor(week + time.Hour)
 		w.sleep(shortWhile)
 		for range 3 {
-			produce()
+			w.produceThird(t)
 			require.False(w.t, w.isRefused)
 			accepted++
 		}
-		w.callQueue("receive", t, q.name, "", func(ctx context.Context, cq *client.Queue) error {
-			_, err := cq.Receive(ctx, client.ReceiveOptions{})
-			info, _ := apierr.From(err)
-			if lost, _ := errors.AsType[apierr.JobsLost](info.Err()); int(lost.Jobs) != accepted-len(q.jobs) || lost.Jobs == 0 {
-				w.violation("loss not reported", "%d of %d jobs are left, and a receive got: %v", len(q.jobs), accepted, err)
-			}
-			return err
-		}, func() {})
-		w.work(t, q, ack)
-		require.False(w.t, w.isRefused)
+		require.Less(w.t, len(q.jobs), accepted)
+		w.receiveLoss(t, q, accepted-len(q.jobs))
 	})
 }

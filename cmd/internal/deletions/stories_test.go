@@ -17,6 +17,7 @@ var stories = []func(w *world, t *topic, detour func() bool){
 	changingPolicy, laggingCompaction, disputedLag, growingTopic, movedKeys, cutKeys, splitMajority, busyNeighbour,
 	groupCleanup, uniqueJobs, forgottenJobs, returningJobs, replayedTopic, lateCompaction, changingCompression, waitingTransactions,
 	jobsUnderTheCluster, jobsUnderTheirAge, undoneDeletion, crowdedRestore, sharedKeys,
+	sharedRequestIDs, claimedConsumers, readersQueue, mirroredTopic, importedTopic,
 }
 
 // tell runs a story on a new topic, and then random steps.

@@ -33,7 +33,8 @@ type world struct {
 	steps   []string
 	counts  map[string]int // of the kinds of deletions, the changes of each setting, and the calls
 
-	isRefused bool // whether the last call was
+	caller    string // the principal that makes the calls
+	isRefused bool   // whether the last call was
 
 	term       uint64
 	checkedAt  time.Time
@@ -42,7 +43,7 @@ type world struct {
 
 func newWorld(t *testing.T, seed uint64, voters, format int, counts map[string]int) *world {
 	m := model{format: format, topics: map[string]*topic{}, backups: map[string]*savedTopic{}, erasedAt: map[string]time.Time{}, groups: map[string]*group{}}
-	w := &world{model: m, t: t, seed: seed, rand: rand.New(rand.NewPCG(seed, 0)), counts: counts}
+	w := &world{model: m, t: t, seed: seed, rand: rand.New(rand.NewPCG(seed, 0)), counts: counts, caller: admin}
 	t.Cleanup(w.report)
 	w.cluster = startCluster(t, voters, format)
 	for _, n := range w.cluster.nodes {
@@ -97,7 +98,7 @@ func (w *world) call(name, details string, send func(context.Context, *client.Cl
 	ctx, cancel := context.WithTimeout(w.t.Context(), callTimeout)
 	defer cancel()
 	w.logf("%s %s", name, details)
-	err := send(ctx, w.cluster.leader().client)
+	err := w.cluster.callAs(ctx, w.caller, send)
 	w.allowDeletions()
 	w.isRefused = err != nil
 	switch {
@@ -107,7 +108,7 @@ func (w *world) call(name, details string, send func(context.Context, *client.Cl
 	case apierr.ReasonOf(err) == apierr.ReasonAppendOnly && slices.Contains(forbiddenCalls, name):
 		w.counts["protection from "+name]++
 		w.logf("  refused: %v", err)
-	case isRefusal(err):
+	case isRefusal(err), w.caller == stranger && status.Code(err) == codes.PermissionDenied:
 		w.counts["refusal of "+name]++
 		w.logf("  refused: %v", err)
 	default:
