@@ -91,7 +91,11 @@ func (c *simClient) atLeader(step func(*simClient, context.Context, *simNode)) {
 func (c *simClient) feed(ctx context.Context, n *simNode) {
 	const valueField, keyField = 1, 5
 	if _, err := n.r.Topics().Find(simJobs); err != nil {
-		_ = n.r.CreateTopic(ctx, simJobs, record.TopicConfig{RetainAge: []time.Duration{0, 20 * time.Second}[c.rng.IntN(2)]}, 0)
+		var config record.TopicConfig
+		if c.rng.IntN(2) == 1 && !c.opt.crowded {
+			config.RetainAge = 20 * time.Second
+		}
+		_ = n.r.CreateTopic(ctx, simJobs, config, 0)
 	}
 	part := record.Part{Topic: simJobs, Count: 1 + c.rng.Uint32N(3)}
 	padding := c.padding(c.rng, n, simJobs)

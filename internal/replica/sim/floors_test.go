@@ -21,7 +21,7 @@ const (
 
 // raiseFloor deletes the records below a position, up to the first open one.
 func (t *simTopic) raiseFloor(index uint64, to record.Position) {
-	for ; t.lowest < len(t.records) && t.records[t.lowest].position < to && !t.records[t.lowest].isOpen; t.lowest++ {
+	for ; t.lowest < len(t.records) && !t.records[t.lowest].isFrom(to) && !t.records[t.lowest].isOpen; t.lowest++ {
 		t.records[t.lowest].hiddenBy, t.records[t.lowest].deletedBy = simEntry(index), simEntry(index)
 	}
 }
@@ -209,6 +209,7 @@ func (o *oracle) checkFloors(m *machine.Machine) {
 			continue // the verdicts differ, which has a rule of its own
 		}
 		t := o.model.topics[actual.ID-1]
+		o.checkEnd(t, actual)
 		o.followPins(t, actual, m)
 		if got := t.offsetFrom(max(actual.Floor, m.Lowest)); int(got) != t.lowest {
 			o.violateLocked(ruleRetained, "%s begins at offset %d after entry %d; want %d", t.name, got, o.applied, t.lowest)
@@ -220,11 +221,12 @@ func (o *oracle) checkFloors(m *machine.Machine) {
 // goes by the true time, whatever the nodes' clocks do, so it needs timestamps without skew.
 func (o *oracle) checkLimits() {
 	for _, t := range o.model.topics {
-		if !t.config.HasOwnRetention() || t.config.KeepUnfinished || t.lowest == 0 || t.records[t.lowest-1].hiddenBy != simEntry(o.applied) {
+		last := t.recordsEnd(t.lowest) - 1
+		if !t.config.HasOwnRetention() || t.config.KeepUnfinished || last < 0 || t.records[last].hiddenBy != simEntry(o.applied) {
 			continue
 		}
 		// Whole batches go, and the last record of a batch may be its smallest.
-		first := t.lowest - 1
+		first := last
 		for first > 0 && t.records[first-1].appendedBy == t.records[first].appendedBy {
 			first--
 		}
@@ -232,13 +234,13 @@ func (o *oracle) checkLimits() {
 		for _, r := range t.records[first:] {
 			size += int64(len(r.text))
 		}
-		age := time.Since(time.Unix(0, t.records[t.lowest-1].appended))
+		age := time.Since(time.Unix(0, t.records[last].appended))
 		switch {
 		case t.config.RetainAge > 0 && age >= t.config.RetainAge:
 		case t.config.RetainSize > 0 && size >= t.config.RetainSize/4: // the limit counts framing too
 			o.counts.SizeCuts++
 		default:
-			o.violateLocked(ruleRetained, "entry %d deletes record %d of %s (%v), %v old and %d bytes from the end", o.applied, t.lowest-1, t.name, t.config, age, size)
+			o.violateLocked(ruleRetained, "entry %d deletes record %d of %s (%v), %v old and %d bytes from the end", o.applied, last, t.name, t.config, age, size)
 		}
 	}
 }

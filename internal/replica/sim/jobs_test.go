@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"strings"
 	"testing"
 	"time"
 
@@ -41,21 +42,23 @@ func (w *world) playFailovers() {
 	if w.rng.IntN(3) == 0 {
 		w.spawn(w.advanceRetention)
 	}
-	w.spawn(func(rng *rand.Rand) {
-		for w.pause(time.Duration(rng.IntN(6000)) * time.Millisecond) {
-			w.degradeLinks(time.Millisecond<<rng.IntN(6), 0) // slow commits let rounds overlap
-			if n := w.leader(); n != nil && rng.IntN(3) == 0 {
-				n.host.losePower(rng.Uint64())
-				n.host.start()
-			} else if n != nil {
-				ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
-				w.o.logEvent(n.id, "hands leadership over")
-				_ = n.r.Transfer(ctx, "")
-				cancel()
-			}
-		}
-	})
+	w.spawn(w.injectFailovers)
 	w.pause(w.opt.length)
+}
+
+func (w *world) injectFailovers(rng *rand.Rand) {
+	for w.pause(time.Duration(rng.IntN(6000)) * time.Millisecond) {
+		w.degradeLinks(time.Millisecond<<rng.IntN(6), 0) // slow commits let rounds overlap
+		if n := w.leader(); n != nil && rng.IntN(3) == 0 {
+			n.host.losePower(rng.Uint64())
+			n.host.start()
+		} else if n != nil {
+			ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
+			w.o.logEvent(n.id, "hands leadership over")
+			_ = n.r.Transfer(ctx, "")
+			cancel()
+		}
+	}
 }
 
 func (w *world) startQueueClients(workers int, pace time.Duration) {
@@ -120,9 +123,13 @@ func (c *simClient) operateJobs(ctx context.Context, n *simNode) {
 // prepareQueue creates the queue, or at times ends its pause, and reports whether it exists.
 func (c *simClient) prepareQueue(ctx context.Context, n *simNode) bool {
 	r, err := n.r.Topics().Consumers.Find(c.consumer)
-	settings := record.QueueConfig{Lease: 500 * time.Millisecond << c.rng.IntN(3), MaxAttempts: 3, MaxOpen: 1 + 3*c.rng.Uint32N(4), ByKey: c.consumer == simKeyed}
+	settings := record.QueueConfig{Lease: 500 * time.Millisecond << c.rng.IntN(3), MaxAttempts: 3, MaxOpen: 1 + 3*c.rng.Uint32N(4), ByKey: c.consumer != simPlain}
 	settings.MaxBackoff = 2 * simBackoff // the default delays would outlast the run
-	caller := dispatch.Caller{Creator: c.rng.Uint64N(2)}
+	if c.opt.crowded { // the workers of simPlain must keep up
+		settings.MaxOpen = 20
+	}
+	caller := c.caller()
+	caller.Creator = c.rng.Uint64N(2)
 	switch {
 	case err != nil:
 	case r.Consumer == nil:
@@ -144,7 +151,15 @@ func (c *simClient) work(ctx context.Context, n *simNode) {
 	}
 	ask := dispatch.ReceiveRequest{Worker: c.nameOrNone(), Process: c.nameOrNone(), Max: c.rng.IntN(5), Wait: time.Duration(c.rng.IntN(2)) * time.Second}
 	since, began := c.o.confirmations(), time.Now()
-	got, _, _ := n.r.Consumers().Receive(ctx, dispatch.Caller{}, c.consumer, ask)
+	loss := c.o.lossOf(c.consumer)
+	got, _, err := n.r.Consumers().Receive(ctx, c.caller(), c.consumer, ask)
+	c.o.checkLoss(n, c.consumer, err)
+	if c.isReliable && err != nil && strings.Contains(err.Error(), "redrive or cancel the dead jobs") { // few rows are that soon used up
+		_, _ = n.r.Consumers().RedriveDead(ctx, c.consumer)
+	}
+	if len(got) > 0 {
+		c.o.checkReported(n, c.consumer, loss)
+	}
 	c.settle(n, got, since, began)
 }
 

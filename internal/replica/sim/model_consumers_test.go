@@ -23,6 +23,7 @@ type simConsumer struct {
 	dead, skipped uint64
 	settled       map[record.Offset]bool // letters
 	firstLetter   record.Offset
+	loss          *simLoss
 
 	jobs      map[record.Offset]simJob // the jobs with a row of their own; nil for a cursor. Dead ones count as finished.
 	isStrict  bool                     // MaxOpen has always been 1
@@ -71,12 +72,16 @@ func (m *simModel) beginEpoch(name record.Consumer, first record.Offset, setting
 	before := m.consumers[name]
 	m.consumers[name] = &simConsumer{
 		name: name, topic: m.topic(name.Topic), settings: settings, first: first, top: first, creator: creator,
-		finished: map[record.Offset]bool{}, isStrict: settings.MaxOpen == 1,
+		finished: map[record.Offset]bool{}, isStrict: settings.MaxOpen == 1, loss: new(simLoss),
+	}
+	if before != nil {
+		m.consumers[name].loss = before.loss
 	}
 	if name.Queue {
 		m.consumers[name].jobs = map[record.Offset]simJob{}
 		m.inheritLetters(m.consumers[name], before)
 		m.consumers[name].confine(before)
+		m.consumers[name].finishGaps()
 	}
 }
 
@@ -99,6 +104,7 @@ func (m *simModel) changeConsumer(change *entry.ConsumerChange) {
 			m.create(dead, record.TopicConfig{}, change.Creator)
 		}
 		m.beginEpoch(change.Consumer, change.Next, change.QueueConfig, change.Creator)
+		m.consumers[change.Consumer].loss.mayYield = change.IsByReader
 	case c == nil:
 	case change.Op == entry.TakeOver:
 		m.beginEpoch(c.name, c.first, c.settings, c.creator)
@@ -163,6 +169,12 @@ func (m *simModel) mark(mark *record.Mark, output *record.Part) machine.Verdict 
 	if mark.Action == record.Forget && verdict == machine.Accepted {
 		c.forgetSettled(mark.End)
 	}
+	if mark.Action == record.Yield && verdict == machine.Accepted {
+		c.loss.yielded += uint64(len(offsets))
+	}
+	if mark.Action == record.Report && verdict == machine.Accepted {
+		c.loss.reported += uint64(mark.Offset)
+	}
 	if mark.Action == record.Lease && verdict != machine.Accepted {
 		m.refusedLeases++
 	}
@@ -172,7 +184,7 @@ func (m *simModel) mark(mark *record.Mark, output *record.Part) machine.Verdict 
 func (m *simModel) finish(in simInput, mark *record.Mark, output *record.Part) {
 	if isAction(mark, record.GiveUp, record.Bury) {
 		in.dead++
-	} else if mark.Action == record.Skip {
+	} else if isAction(mark, record.Skip, record.Yield) {
 		in.skipped++
 	}
 	for in.finished[in.offset] = true; in.finished[in.first]; {
@@ -227,6 +239,9 @@ func (c *simConsumer) compare(got *machine.Consumer) (rule string, _ error) {
 		case !open && !c.isFinished(offset):
 			return ruleNoSkips, fmt.Errorf("%s is finished", in)
 		}
+	}
+	if got.Unreported != c.loss.yielded-c.loss.reported {
+		return ruleYields, fmt.Errorf("%s has yet to report %d jobs; want %+v", c.name, got.Unreported, *c.loss)
 	}
 	if got.Epoch != c.epoch || got.QueueConfig != c.settings || got.Dead != c.dead || got.Skipped != c.skipped {
 		return "consumers", fmt.Errorf("%s is %#v; want epoch %#x, %+v, %d dead, %d skipped", c.name, got, c.epoch, c.settings, c.dead, c.skipped)

@@ -99,9 +99,9 @@ func (m *simModel) scheduledIn(p *record.Part) (queues []*simConsumer) {
 func (m *simModel) judgeJob(c *simConsumer, mark *record.Mark) machine.Verdict {
 	j, end, isOperator := c.job(mark.Offset), record.Offset(len(c.topic.records)), isAction(mark, record.Cancel, record.Redrive)
 	switch {
-	case mark.Epoch != c.epoch, m.usesErased(mark):
+	case mark.Epoch != c.epoch, m.usesErased(mark), isAction(mark, record.Yield, record.Report) && !c.judgeLoss(mark):
 		return machine.Stale
-	case isAction(mark, record.Forget, record.Report), isAction(mark, record.Skip, record.Purge) && mark.Offset <= end:
+	case isAction(mark, record.Forget, record.Yield, record.Report), isAction(mark, record.Skip, record.Purge) && mark.Offset <= end:
 		return machine.Accepted
 	case mark.Offset >= end, !isOperator && !schedules(mark) && mark.Offset >= c.top+record.Offset(c.settings.MaxOpen):
 		return machine.NotDelivered
@@ -157,7 +157,9 @@ func (c *simConsumer) affected(mark *record.Mark) []record.Offset {
 			func(offset record.Offset) bool {
 				return offset >= mark.Offset || c.job(offset).is(jobs.Leased) || offset < c.topic.pins.To && slices.Contains(c.topic.pinned, offset)
 			})
-	case record.Report: // no queue yields here, so it only sets a time
+	case record.Yield:
+		return c.yielding(mark)
+	case record.Report:
 		return nil
 	case record.Purge:
 		return c.openBelow(mark.Offset)

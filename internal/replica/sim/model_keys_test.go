@@ -95,7 +95,7 @@ func (t *simTopic) isObsolete(r *simRecord) bool {
 // mayLack reports whether the swaps so far permit a hole at an offset.
 func (t *simTopic) mayLack(offset record.Offset) bool {
 	r := &t.records[offset]
-	if r.abortedBy != 0 {
+	if r.abortedBy != 0 || r.isGap {
 		return true
 	}
 	if r.isTombstone {

@@ -39,6 +39,7 @@ type simRecord struct {
 	position record.Position
 	appended int64
 	due      record.Millis
+	isGap    bool // the topic has left the offset out. Its position is one above that of the record before it
 
 	appendedBy simEntry
 	hiddenBy   simEntry // it took the topic's floor past the record
@@ -110,6 +111,9 @@ func (m *simModel) control(index uint64, c entry.Control) {
 	}
 	if c.Tick != nil {
 		m.tick(*c.Tick)
+	}
+	if c.Jump != nil {
+		m.jump(c.Jump.To)
 	}
 	m.retain(index, c)
 	if c.Consumer != nil {
@@ -248,7 +252,8 @@ func (m *simModel) judgePiece(h *entry.Batch, done *record.Mark, plan *simPlan, 
 			return v, next
 		}
 	}
-	if p.Conditional && p.Expected != next {
+	isAtGap := t != nil && int(next) == len(t.records) && int(p.Expected) == t.recordsEnd(len(t.records))
+	if p.Conditional && p.Expected != next && !isAtGap {
 		return machine.Conflict, next
 	}
 	if v, end := m.judgeKey(&p); v != machine.Accepted {

@@ -61,7 +61,7 @@ func (o *oracle) checkFinish(in simInput, mark *record.Mark, output *record.Part
 		if !in.hasDeadLetter(output) || !o.consumed.givenUp[in] && mark.Attempt < in.settings.MaxAttempts {
 			o.violateLocked(ruleNoSkips, "%s is given up in attempt %d, with the dead letter %+v", in, mark.Attempt, output)
 		}
-	case o.consumed.handled[in], mark == expiring:
+	case o.consumed.handled[in], mark == expiring, mark.Action == record.Yield:
 	case isAction(mark, record.Cancel, record.Purge) && o.consumed.cancelled[in.jobName()]:
 		o.counts.Cancelled++
 	case o.missesTombstone(in):

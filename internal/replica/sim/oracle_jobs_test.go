@@ -87,6 +87,11 @@ func (o *oracle) checkJobChange(in simInput, mark *record.Mark) {
 			o.consumed.revived[in] = true
 			delete(o.consumed.confirmed, in)
 		}
+	case record.Yield:
+		o.counts.Yielded++
+		if !in.loss.mayYield { // no seed lasts the week after which other queues may
+			o.violateLocked(ruleYields, "%s is yielded, and no reader has created that queue", in)
+		}
 	case record.Adopt:
 		o.counts.Adopted++
 	case record.Block:

@@ -286,7 +286,7 @@ func (w *world) storageProblem(n *simNode) string {
 	switch p, start := n.r.Packer(), n.r.Log().Start(); {
 	case floor < next:
 		// A leader waits for up to two hours if it expects a limit on size to delete the records.
-		if (hasSizes || w.opt.hasRetainSize()) && w.leader() != nil {
+		if (hasSizes || w.opt.retainSize() > 0) && w.leader() != nil {
 			w.leader().r.Packer().FlushSoon()
 		}
 		return fmt.Sprintf("positions %d to %d are not packed", floor, next)

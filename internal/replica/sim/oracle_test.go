@@ -191,6 +191,8 @@ func (o *oracle) checkControl(n *simNode, c entry.Control, m *machine.Machine) {
 	switch {
 	case c.Swap != nil:
 		o.checkSwap(n, c.Swap, m)
+	case c.Jump != nil:
+		o.counts.Jumps++
 	case c.Consumer != nil, c.Topic != nil, c.Keep != nil, c.Erase != nil:
 		if c.Keep != nil && c.Keep.Op == entry.SetFull {
 			o.counts.FullTopics++
@@ -236,6 +238,7 @@ func (o *oracle) checkOutcomes(id string, l *raft.Log, outcomes []machine.Outcom
 				o.violateLocked("offsets", "%s publishes %+v for %d records at position %d", id, pub, len(records), len(o.content))
 				return
 			}
+			o.checkNoRedrive(a)
 			o.checkFrame(id, l.Data, pub[0], a)
 			pub = pub[1:]
 			for _, msg := range records {

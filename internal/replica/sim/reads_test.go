@@ -47,7 +47,7 @@ func (w *world) newReader(n *simNode, topic string) *simReader {
 		return nil
 	}
 	r.t, r.want = t, r.model.topics[t.ID-1]
-	if r.want.offsetFrom(t.Position) != t.Next {
+	if !r.want.isSamePlace(r.want.offsetFrom(t.Position), t.Next) {
 		r.violateLocked("next", "%s shows %d records of %s at position %d, and there are %d", n.id, t.Next, t.Name, t.Position, r.want.offsetFrom(t.Position))
 		return nil
 	}
@@ -55,7 +55,7 @@ func (w *world) newReader(n *simNode, topic string) *simReader {
 }
 
 func (t *simTopic) offsetFrom(position record.Position) record.Offset {
-	return record.Offset(sort.Search(len(t.records), func(i int) bool { return t.records[i].position >= position }))
+	return record.Offset(sort.Search(len(t.records), func(i int) bool { return t.records[i].isFrom(position) }))
 }
 
 // isBehind reports whether the node lacks a pack, or has yet to learn what became of the records before its log.
@@ -143,16 +143,19 @@ func (r *simReader) search(offset record.Offset) bool {
 	r.mu.Lock()
 	rec := r.want.records[offset]
 	r.mu.Unlock()
+	if rec.isGap {
+		return true
+	}
 	var got record.Offset
 	return r.try(func() (err error) { got, err = r.c.Records.OffsetFrom(r.t, rec.position); return err }, func() {
 		r.checkFound(fmt.Sprint("the offset from position ", rec.position), got, func(x *simRecord) bool { return x.position >= rec.position })
-		if got < offset {
+		if got < offset && !r.want.isSamePlace(got, offset) {
 			r.fail(ruleReadable, "the position of offset %d leads to %d", offset, got)
 		}
 	}) && r.try(func() (err error) { got, err = r.c.Records.OffsetAt(r.t, rec.appended); return err }, func() {
 		r.checkFound(fmt.Sprint("the offset at the time of ", offset), got, func(x *simRecord) bool { return x.appended >= rec.appended })
 		// The log searches the latest times so far, of all topics.
-		if got < r.t.Next && r.model.log[r.want.records[got].position].latest < rec.appended {
+		if got < r.t.Next && !r.want.records[got].isGap && r.model.log[r.want.records[got].position].latest < rec.appended {
 			r.fail(ruleReadable, "the time of offset %d leads to %d", offset, got)
 		}
 	})

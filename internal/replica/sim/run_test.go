@@ -151,6 +151,11 @@ func simulateInChild(t *testing.T, seed uint64) {
 	opt.transactions = seed%29%2 == 1 && !opt.rollbacks && !opt.stalls && !opt.slowNodes
 	opt.oldLogs = beginsOnOldLogs(seed)
 	opt.bucket = seed%11 == 10
+	// One in 41 has crowded queues instead, and half of those without partitions and transactions have gaps.
+	if seed%41 == 40 {
+		opt = simOptions{seed: seed, trace: trace, length: simLength, consumers: true, crowded: true}
+	}
+	opt.gaps = seed%37%2 == 1 && !opt.partitions && !opt.transactions
 	res := simulate(t, opt)
 	line := simLine{Seed: seed, Done: true, Virtual: res.virtual, Counts: res.counts}
 	if res.found != nil {

@@ -38,6 +38,8 @@ type counts struct {
 
 	Compressed, CompressedPieces, CompressedKafka, EndedCompressions int
 
+	Jumps, Yielded, ReportedLosses, SentLetters int
+
 	Commits, Aborts, TimedOut, OldTickets, LateCalls, AbortedReads int
 }
 

@@ -39,6 +39,8 @@ type simOptions struct {
 	stalls     bool // leaders stall, and nothing else goes wrong
 	slowNodes  bool // nodes are starved of CPU or have slow disks, and may crash while a slow leader hands over
 	failovers  bool // with consumers: queues are busy, leaders change often, and nothing else goes wrong
+	crowded    bool // like failovers, but the jobs exceed the cluster's size
+	gaps       bool // all topics jump at times; not with partitions or transactions
 	packs      bool // records live long, and faults aim at packs
 	consumers  bool // clients use cursors and queues too
 	bucket     bool // with packs: nodes evict to a bucket that has faults
@@ -52,12 +54,20 @@ type simOptions struct {
 	maxAppendBytes int // lowers raftnet.Options.MaxBytes, whose default these small records never reach
 }
 
-// hasRetainSize reports whether the nodes limit the size of the whole log.
-func (o simOptions) hasRetainSize() bool { return o.packs && o.seed%4 == 3 }
+// retainSize returns the nodes' limit on the size of the whole log, or 0.
+func (o simOptions) retainSize() int64 {
+	switch {
+	case o.crowded:
+		return crowdedSize
+	case o.packs && o.seed%4 == 3:
+		return 48 << 10
+	}
+	return 0
+}
 
-// firstFormat lets every third seed begin in format 5, unless it has a script.
+// firstFormat lets every third seed begin in format 5, unless it has a script or is crowded.
 func (o simOptions) firstFormat() int {
-	if o.script == nil && o.seed%31%3 == 1 {
+	if o.script == nil && !o.crowded && o.seed%31%3 == 1 {
 		return entry.Format5
 	}
 	return entry.NewestFormat
@@ -175,6 +185,9 @@ func (w *world) add(id string) *simHost {
 	if w.opt.consumers {
 		h.limits.Max += 2 // simJobs and its dead letters
 	}
+	if w.opt.crowded { // the run needs both queues, and more rows than fit into the size
+		h.limits.Queues, h.limits.Share.Queues, h.limits.Jobs = 2, 2, 1000
+	}
 	if w.opt.partitions { // a few less than the clients ask for, so that some growths are refused
 		h.limits.Max += 2*simMaxPartitions - 1
 		h.limits.Cursors += 2*simMaxPartitions - 1
@@ -253,9 +266,9 @@ func (h *simHost) start() {
 		w.o.violate("opens", "%s: %v", h.id, err)
 		return
 	}
-	if w.opt.hasRetainSize() {
-		r.Retain(replica.Retain{Bytes: 48 << 10})
-		w.o.logEvent(h.id, "has a retain.size of 48 KiB")
+	if size := w.opt.retainSize(); size > 0 {
+		r.Retain(replica.Retain{Bytes: size})
+		w.o.logEvent(h.id, "has a retain.size of", uint64(size))
 	}
 	n.r = r
 	r.SetProbe(h.probe(n))
@@ -437,6 +450,9 @@ func simulate(t *testing.T, opt simOptions) (res simResult) {
 		if opt.transactions {
 			w.startTransactionClients()
 		}
+		if opt.gaps {
+			w.spawn(w.leaveGaps)
+		}
 		switch {
 		case opt.script != nil:
 			opt.script(w)
@@ -446,6 +462,8 @@ func simulate(t *testing.T, opt simOptions) (res simResult) {
 			w.playPacks()
 		case opt.rollbacks:
 			w.playRollbacks()
+		case opt.crowded:
+			w.playCrowding()
 		case opt.failovers:
 			w.playFailovers()
 		case opt.stalls:
@@ -461,6 +479,9 @@ func simulate(t *testing.T, opt simOptions) (res simResult) {
 		}
 		if opt.transactions {
 			w.awaitTransactionEvents()
+		}
+		if opt.gaps {
+			w.awaitGaps()
 		}
 		close(w.stop)
 		w.wg.Wait()
