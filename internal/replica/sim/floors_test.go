@@ -51,7 +51,8 @@ func (m *simModel) spares(t *simTopic) bool {
 	if t.config.KeepUnfinished || m.format < entry.Format6 {
 		return t.config.KeepUnfinished
 	}
-	return t.pins != machine.Pins{} || t.isFull || slices.ContainsFunc(m.queuesOf(t.name), func(q *simConsumer) bool {
+	awaitsQueue := t.unclaimed.To > 0 && !t.config.HasOwnRetention()
+	return t.pins != machine.Pins{} || t.isFull || awaitsQueue || slices.ContainsFunc(m.queuesOf(t.name), func(q *simConsumer) bool {
 		return !t.config.HasOwnRetention() || t.config.RetainAge > 0 && len(q.inState(jobs.Dead)) > 0
 	})
 }
@@ -170,15 +171,24 @@ func (c *simConsumer) confine(before *simConsumer) {
 	}
 }
 
+// isFresh reports whether one of the queues has yet to reach a record. Without any, a later queue counts.
+func (t *simTopic) isFresh(queues []*simConsumer, offset record.Offset) bool {
+	if queues == nil {
+		return t.config.KeepUnfinished || t.unclaimed.To == 0 || t.unclaimed.From <= offset && offset < t.unclaimed.To
+	}
+	return slices.ContainsFunc(queues, func(q *simConsumer) bool { return q.job(offset).is(jobs.Fresh) })
+}
+
 // followPins takes the floor of a topic that spares jobs from the state machine, and derives its pinned records from the
 // model's queues. Then it checks that the machine lets tasks drop none of them; mu is held.
 func (o *oracle) followPins(t *simTopic, actual machine.Topic, m *machine.Machine) {
 	queues := o.model.queuesOf(t.name)
+	t.unclaimed = actual.Unclaimed
 	spares := o.model.spares(t)
 	for ; spares && t.lowest < int(t.offsetFrom(actual.Floor)); t.lowest++ {
 		offset := record.Offset(t.lowest)
 		// A floor in a hole has only a guessed position.
-		if !t.mayLack(offset) && (queues == nil || slices.ContainsFunc(queues, func(q *simConsumer) bool { return q.job(offset).is(jobs.Fresh) })) {
+		if !t.mayLack(offset) && t.isFresh(queues, offset) {
 			o.violateLocked(ruleKept, "entry %d takes the floor of %s past the fresh job %d", o.applied, t.name, offset)
 		}
 		t.records[offset].hiddenBy, t.pinned = simEntry(o.applied), append(t.pinned, offset)

@@ -63,6 +63,8 @@ func (w *world) awaitGaps() {
 
 // jump gives each topic a gap: up to an offset, or of that length if the topic has reached the offset.
 func (m *simModel) jump(to record.Offset) {
+	m.jumpedTo = max(m.jumpedTo, to)
+	m.jumpedBy = m.entry
 	for _, t := range m.topics {
 		if t.deleted != nil {
 			continue
@@ -83,6 +85,14 @@ func (m *simModel) jump(to record.Offset) {
 			}
 		}
 	}
+}
+
+// firstOffset returns where a new topic begins. A jump may have lost an earlier one of that name, unless that was deleted since.
+func (m *simModel) firstOffset(name string) record.Offset {
+	if former := m.newest(name); former != nil && former.removedBy > m.jumpedBy {
+		return 0
+	}
+	return m.jumpedTo
 }
 
 // leaveOut adds an offset without a record. A floor passes it together with the record before it.

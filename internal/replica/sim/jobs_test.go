@@ -125,7 +125,7 @@ func (c *simClient) prepareQueue(ctx context.Context, n *simNode) bool {
 	r, err := n.r.Topics().Consumers.Find(c.consumer)
 	settings := record.QueueConfig{Lease: 500 * time.Millisecond << c.rng.IntN(3), MaxAttempts: 3, MaxOpen: 1 + 3*c.rng.Uint32N(4), ByKey: c.consumer != simPlain}
 	settings.MaxBackoff = 2 * simBackoff // the default delays would outlast the run
-	if c.opt.crowded { // the workers of simPlain must keep up
+	if c.opt.crowded {                   // the workers of simPlain must keep up
 		settings.MaxOpen = 20
 	}
 	caller := c.caller()

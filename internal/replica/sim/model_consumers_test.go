@@ -128,6 +128,7 @@ func (m *simModel) deleteTopic(t *simTopic, now int64) {
 		}
 	}
 	t.deleted = &now
+	t.removedBy = m.entry
 	maps.DeleteFunc(m.consumers, func(_ record.Consumer, c *simConsumer) bool { return c.topic == t })
 }
 

@@ -59,6 +59,9 @@ func (m *simModel) addPartitions(w *simWhole, name string, count int, config rec
 	for len(w.partitions) < count {
 		t := &simTopic{id: uint64(len(m.topics) + 1), name: record.RowName(name, len(w.partitions)), creator: creator, whole: w, createdBy: m.entry}
 		t.configure(config)
+		for range m.firstOffset(t.name) {
+			t.leaveOut(m.entry)
+		}
 		w.partitions = append(w.partitions, t)
 		m.topics = append(m.topics, t)
 	}

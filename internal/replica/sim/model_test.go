@@ -41,6 +41,9 @@ type simModel struct {
 	onJobChange   func(in simInput, by *record.Mark) // may be nil
 	refusedLeases int
 
+	jumpedTo record.Offset // the highest target
+	jumpedBy simEntry      // the last jump
+
 	transactors map[string]*simTransactor // by transactional id
 	outcomes    *simTopic                 // of transactions. They have positions, but are in no list of topics
 }

@@ -27,8 +27,11 @@ type simTopic struct {
 	pins   machine.Pins    // the range that may have any, as the state machine has it
 	isFull bool
 
+	unclaimed machine.Unclaimed // the scheduled records that await the first queue, as the state machine has them
+
 	whole        *simWhole
 	createdBy    simEntry
+	removedBy    simEntry
 	kafkaBatches []simKafkaBatch
 }
 
@@ -252,8 +255,14 @@ func (m *simModel) judgePiece(h *entry.Batch, done *record.Mark, plan *simPlan, 
 			return v, next
 		}
 	}
-	isAtGap := t != nil && int(next) == len(t.records) && int(p.Expected) == t.recordsEnd(len(t.records))
-	if p.Conditional && p.Expected != next && !isAtGap {
+	var finalGap record.Offset // its length
+	if t != nil {
+		finalGap = record.Offset(len(t.records) - t.recordsEnd(len(t.records)))
+	} else {
+		finalGap = m.firstOffset(p.Topic)
+		next += finalGap
+	}
+	if p.Conditional && p.Expected != next && p.Expected != next-finalGap {
 		return machine.Conflict, next
 	}
 	if v, end := m.judgeKey(&p); v != machine.Accepted {
