@@ -162,7 +162,7 @@ func (w *world) importBackup(saved *savedTopic, t *topic, kept uint64, ends []ui
 	n := c.nodes[0]
 	// Virtual time begins in 2000, and the targets of jumps rise only from 2025 on.
 	jumpTo := record.JumpTarget(time.Now().AddDate(30, 0, 0))
-	im := offline.Import{FS: n.disk, Home: n.file.DataDir, Dir: datadir.Subdir, Name: n.file.Name, JumpTo: jumpTo, Now: time.Now()}
+	im := offline.Import{FS: n.disk, Home: n.file.DataDir, Dir: datadir.Subdir, Name: n.file.Name, JumpTo: jumpTo}
 	_, err := im.Run(bytes.NewReader(saved.file))
 	require.NoError(w.t, err)
 	c.start(n)
