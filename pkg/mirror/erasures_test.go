@@ -2,6 +2,7 @@ package mirror
 
 import (
 	"math/rand/v2"
+	"strconv"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -180,4 +181,26 @@ func TestAnErasureByKeyTakesTheRecordsThatOnlyCopiesKeep(t *testing.T) {
 		b.requireErased(topic, map[uint64]bool{2: true, 3: true})
 		c.requireErased(topic, map[uint64]bool{0: true, 2: true, 3: true})
 	}
+}
+
+// The keys take the target several calls.
+func TestAPromotionWaitsForTheSearchOfErasedKeys(t *testing.T) {
+	ctx, a, b := twoSites(t)
+	const count = 300
+	must(a.Topic("t").Ensure(ctx, client.TopicSettings{Keys: new(client.KeysHistory)}))
+	records := make([]*logv1.Record, count+1)
+	for i := range records {
+		records[i] = &logv1.Record{Key: []byte(strconv.Itoa(i)), Value: []byte("secret"), Timestamp: 1}
+	}
+	must(a.ProduceBatch(ctx, "", a.Topic("t").Part(records...)))
+	mirrorOnce(a, b)
+	must(a.Topic("t").Trim(ctx, count))
+	isErased := map[uint64]bool{}
+	for i := range uint64(count) {
+		must(a.Topic("t").EraseKey(ctx, records[i].GetKey()))
+		isErased[i] = true
+	}
+	must(newMirror(a, b).Promote(ctx, "", false))
+	require.Len(t, must(b.records("t")), count+1)
+	b.requireErased("t", isErased)
 }

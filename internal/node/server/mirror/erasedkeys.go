@@ -14,8 +14,11 @@ import (
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
-// searchTime is how long one call searches a copy for erased keys. The mirror copies no records meanwhile.
-const searchTime = time.Second
+// One call searches a copy for erased keys within these limits, since the mirror copies no records meanwhile.
+const (
+	searchTime  = time.Second
+	searchSteps = 256 // lookups, or reads of 64 MiB in all
+)
 
 // keySearch is the search of a copy for the keys of one erasure. Only the leader's memory has it, so the next leader begins again.
 type keySearch struct {
@@ -60,7 +63,11 @@ func (s *Service) takeSearch(t *catalog.Topic, erase manifest.Erase) *keySearch 
 
 // advance searches for a while, and erases what it has found. It returns nil once the copy has followed the search's erasure.
 func (s *Service) advance(ctx context.Context, by call.Caller, t *catalog.Topic, search *keySearch) error {
-	for until := time.Now().Add(searchTime); !search.IsDone() && time.Now().Before(until) && len(search.found) < manifest.MaxErasures; {
+	until := time.Now().Add(searchTime)
+	for range searchSteps {
+		if search.IsDone() || time.Now().After(until) || len(search.found) >= 2*manifest.MaxRanges {
+			break
+		}
 		found, err := search.Step(ctx)
 		if err != nil {
 			return err
