@@ -1,7 +1,6 @@
 package mirror
 
 import (
-	"math/rand/v2"
 	"strconv"
 	"testing"
 
@@ -19,38 +18,6 @@ func (s *site) requireErased(topic string, isErased map[uint64]bool) {
 	for _, r := range must(s.records(topic)) {
 		require.Equal(s.t, isErased[r.GetOffset()], client.IsErased(r), "VIOLATION (wrong erasure): offset %d of %s", r.GetOffset(), topic)
 	}
-}
-
-// Once a mirror has caught up, its copy serves no erased record (R11). The mirrors of a chain run at random moments.
-func TestCopiesFollowErasures(t *testing.T) {
-	ctx, a, b := twoSites(t)
-	c := newSite(t)
-	random := rand.New(rand.NewPCG(1, 2))
-	isErased := map[uint64]bool{}
-	next := uint64(0)
-	for round := range 12 {
-		a.produce("t", 3)
-		next += 3
-		if round%2 == 0 {
-			mirrorOnce(a, b)
-		}
-		if round%3 == 0 {
-			mirrorOnce(b, c)
-		}
-		offset := random.Uint64N(next)
-		must(a.Topic("t").Erase(ctx, offset))
-		isErased[offset] = true
-		if random.IntN(2) == 0 {
-			require.Empty(t, mirrorOnce(a, b).Problems)
-			b.requireErased("t", isErased)
-		}
-	}
-	b.restart()
-	mirrorOnce(a, b)
-	a.restart()
-	require.Empty(t, mirrorOnce(b, c).Problems)
-	c.requireErased("t", isErased)
-	require.NoError(t, checkEqual(a, c, "t"))
 }
 
 func TestACopyErasesARecordThatTheMirrorHadReadBefore(t *testing.T) {

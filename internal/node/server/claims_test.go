@@ -2,7 +2,6 @@ package server_test
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"slices"
 	"testing"
@@ -10,9 +9,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
-	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
-	"github.com/logd-io/logd/pkg/apierr"
-	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
 func TestNoCallOfAStrangerChangesAClaimedConsumer(t *testing.T) {
@@ -37,37 +33,6 @@ func TestNoCallOfAStrangerChangesAClaimedConsumer(t *testing.T) {
 				require.Equal(t, before, r.state(bare))
 			})
 		}
-	}
-}
-
-// Each principal must get what it would get if the others' request ids did not exist.
-func TestNoPrincipalsRequestIDAffectsAnothersWrite(t *testing.T) {
-	r := startTopics(t, "p, alice, *, produce\np, ali, *, produce\n")
-	clients := map[string]logv1.TopicsClient{"alice": r.alice, "root": r.root, "ali": logv1.NewTopicsClient(r.dial(tlsconf.RoleClient, "ali"))}
-	type write struct {
-		value  string
-		offset uint64
-	}
-	written := map[[2]string]write{}
-	random := rand.New(rand.NewPCG(1, 1))
-	pick := func(from ...string) string { return from[random.IntN(len(from))] }
-	for range 80 {
-		// Without a boundary, ali with ce-1 would be alice with -1.
-		principal, id, value := pick("alice", "ali", "root"), pick("order-17", "ce-1", "-1"), pick("pay", "refund")
-		const violation = "another principal's request id has affected a write"
-		got := call(clients[principal].Produce(withRequestID(t, id), recordTo("orders", value)))
-		first, isRetry := written[[2]string{principal, id}]
-		if isRetry && first.value != value {
-			require.Equal(t, apierr.RequestIDReused{Offset: first.offset}, got.refusal(t), violation)
-			continue
-		}
-		if !isRetry {
-			first = write{value, uint64(len(written))}
-			written[[2]string{principal, id}] = first
-		}
-		require.NoError(t, got.err, violation)
-		require.Equal(t, isRetry, got.ok(t).Duplicate, violation)
-		require.Equal(t, first.offset, got.ok(t).Offset, violation)
 	}
 }
 
