@@ -114,7 +114,7 @@ func (b *Binding) fields(c *row.Codec) {
 	row.Int(c, 20, &b.Tombstones.KeptNullsEnd)
 	c.Bool(30, &b.AwaitsQueues)
 	row.List(c, 50, &b.Gaps, MaxGaps, GapFields)
-	row.Optional(c, 50, &b.AgeRaises, (*AgeRaises).Fields)
+	row.Optional(c, 60, &b.AgeRaises, (*AgeRaises).Fields)
 }
 
 func (c *MirrorChange) fields(codec *row.Codec) {
