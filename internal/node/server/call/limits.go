@@ -2,6 +2,7 @@ package call
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/logd-io/logd/internal/base/syntax"
@@ -88,6 +89,8 @@ func (e Errors) explainFull(topic string) string {
 		}
 	}
 	switch {
+	case largest == nil && slices.ContainsFunc(rows, func(row catalog.Topic) bool { return row.AwaitsFirstQueue() }):
+		return full + ". Its scheduled records wait for a first queue; start a worker, trim them, or give the topic limits of its own"
 	case largest == nil && !t.Config.KeepUnfinished:
 		return full + "; its queues are gone, so it accepts produces again within seconds"
 	case largest == nil:

@@ -42,6 +42,12 @@ func (m *Members) effectsOfSwitch(caller call.Caller) []string {
 				"If its workers do that, give their queue -unique, and let them ack", name)] = true
 		}
 	}
+	for t, err := range topics.All() {
+		if err == nil && hasLimits && !t.Config.HasOwnRetention() && t.EndsWithSchedule() && len(topics.Consumers.QueuesOf(t.Name)) == 0 {
+			holding[fmt.Sprintf("The cluster's retain will spare the records of topic %q, whose scheduled jobs wait for a queue. "+
+				"If none is to come, give the topic limits of its own", record.BaseTopic(t.Name))] = true
+		}
+	}
 	sorted := func(set map[string]bool) []string { return shorten(slices.Sorted(maps.Keys(set))) }
 	return slices.Concat(sorted(holding), sorted(letters), sorted(deleting), shorten(caller.RefusedByClaims()))
 }

@@ -80,7 +80,10 @@ func (s *Service) checkRetained(p *record.Part, delay time.Duration) error {
 	case t.KeepsUnfinished():
 		return nil
 	case !t.Config.HasOwnRetention() && s.Catalog.Format() >= entry.Format6:
-		remedy = "create its queue first, which keeps the job until it is finished"
+		if first, _ := s.Catalog.Find(record.BaseTopic(p.Topic)); first.DeletedQueues == "" {
+			return nil // the job waits for the topic's first queue
+		}
+		remedy = "create its queue again, which keeps the job until it is finished"
 	default:
 		// The job would be acknowledged, and then deleted before any worker could receive it.
 		remedy += ", which also has -keep-unfinished"

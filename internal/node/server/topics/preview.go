@@ -102,6 +102,7 @@ func (s *Service) countLosses(ctx context.Context, t catalog.Topic, lowest recor
 	age := s.ageOf(t.Name, next)
 	after := t.Topic
 	after.Config = next
+	after.InheritsAge = t.InheritsAge && next.RetainAge == t.Config.RetainAge
 	keepsLess := was == 0 || age < was || t.KeepsUnfinished() && !after.KeepsUnfinished()
 	if age == 0 || !keepsLess {
 		return p

@@ -81,7 +81,7 @@ func (s *Service) lossBy(t catalog.Topic, next record.TopicConfig) string {
 		return "keeping only the newest record of each key"
 	case now.KeepUnfinished && !next.KeepUnfinished:
 		return "ending keep_unfinished"
-	case t.KeepsUnfinished() && !next.KeepUnfinished && next.RetainAge > 0:
+	case t.KeepsUnfinished() && !next.KeepUnfinished && next.RetainAge > 0 && next.RetainAge != now.RetainAge:
 		return "a retention period of its own, which deletes unfinished jobs"
 	}
 	return ""

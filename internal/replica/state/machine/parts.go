@@ -347,5 +347,8 @@ func (s *topics) link(t *Topic, a *commitlog.Applied, records []byte) {
 	if first, _, err := record.Cut(records); err == nil && s.Format >= entry.FormatTables { // copies and imports lack Part.Due
 		due, _ := record.CutDue(first)
 		t.LastDue = max(t.LastDue, due)
+		if at, _ := due.Split(); at > 0 {
+			s.noteScheduled(t, t.Next-record.Offset(a.Count))
+		}
 	}
 }
