@@ -29,10 +29,14 @@ func (c *comparison) knowsGaps(resp *nodev1.ReadResponse) bool {
 	})
 }
 
+// mayBeBound reports whether the mirror, or a skip, may send the topic's binding to the target.
+func (c *comparison) mayBeBound(p *pair) bool {
+	return (p.state == New || p.state == Outdated || p.state == Gap || p.isFlowing()) && stateOf(c.link) != entry.Promote
+}
+
 // stopForGaps sends nothing to a target that cannot leave out the offsets that its source has.
 func (c *comparison) stopForGaps(p *pair) {
-	mayBeBound := p.state == New || p.state == Outdated || p.state == Gap || p.isFlowing()
-	if p.source.GetGaps() != nil && c.target.GetFormat() < entry.Format6 && mayBeBound && stateOf(c.link) != entry.Promote {
+	if p.source.GetGaps() != nil && c.target.GetFormat() < entry.Format6 && c.mayBeBound(p) {
 		p.stop(Refused, "its gap from a restore or a failover needs format 6: run logd operator upgrade in the target")
 	}
 }

@@ -38,9 +38,8 @@ func (p *pair) hasOutdatedTombstones() bool {
 
 // stopForNulls sends no bindings and records to a target that would take null values for tombstones, and delete their keys.
 func (c *comparison) stopForNulls(p *pair) {
-	mayBeBound := p.state == New || p.state == Outdated || p.state == Gap || p.isFlowing()
 	losesNulls := tombstonesOf(p.source).KeptNullsEnd > 0 && c.target.GetFormat() < entry.Format6
-	if losesNulls && mayBeBound && stateOf(c.link) != entry.Promote {
+	if losesNulls && c.mayBeBound(p) {
 		p.stop(Refused, "its null values from before format 5 need format 6: run logd operator upgrade in the target")
 	}
 }

@@ -108,6 +108,7 @@ func compare(source, target *nodev1.Description, link *nodev1.MirrorLink, matche
 		c.stopForErasures(p)
 		c.stopForNulls(p)
 		c.stopForGaps(p)
+		c.stopForPins(p)
 		p.deletedQueues = c.newDeletedQueues(p)
 		p.ageRaises = c.newAgeRaises(p)
 		c.stopWithFirstPartition(p)

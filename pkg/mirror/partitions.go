@@ -39,10 +39,7 @@ func configOf(t *nodev1.MirrorTopic) record.TopicConfig {
 
 // hasOutdatedKafkaSettings ignores the pairs that a setting of the copy overrides, as the target does.
 func (c *comparison) hasOutdatedKafkaSettings(p *pair) bool {
-	follow := kafkaconf.FollowWithAppendTime
-	if c.link.GetRestore() {
-		follow = kafkaconf.FollowWithFactor
-	}
-	want := follow(kafkaSettingsOf(p.source), configOf(p.source), apiconf.FromNode(p.target))
+	source := kafkaconf.Topic{Config: configOf(p.source), Pairs: kafkaSettingsOf(p.source)}
+	want := source.ForCopy(apiconf.FromNode(p.target), int(c.target.GetFormat()), c.link.GetRestore())
 	return string(want) != p.target.GetKafkaSettings()
 }
