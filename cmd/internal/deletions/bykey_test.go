@@ -104,7 +104,7 @@ func (j *job) isMovable() (may, must bool) {
 
 func (w *world) noteMove(t *topic, q *queue, j *job, due time.Time) {
 	// "Without keep_unfinished, it must also come before retention deletes the job's record."
-	if age := t.config.RetainAge; age > 0 && !t.config.KeepUnfinished && due.Sub(j.record.appendedAt) > age+time.Second {
+	if age := t.config.RetainAge; age > 0 && !w.mayKeepUnfinished(t) && due.Sub(j.record.appendedAt) > age+time.Second {
 		w.violation("not refused", "the due time %v is too late for %s", due, describeJob(t, q, j))
 	}
 	j.reopen(due)

@@ -225,7 +225,11 @@ func (w *world) rewind(t *topic, q *queue, to uint64) {
 		return err
 	}, func() {
 		for offset, j := range q.jobs {
-			if offset < to {
+			switch {
+			case offset >= to:
+			case to == t.lowest && to < t.next(): // "A rewind to the topic's lowest offset keeps all"
+				j.reopen(j.record.dueAt)
+			default:
 				j.order(rewound)
 			}
 		}

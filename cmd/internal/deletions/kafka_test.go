@@ -126,10 +126,16 @@ func (w *world) noteKafkaSettings(first *topic, next record.TopicConfig, given p
 	if !w.canHave(first, next) || slices.Contains(sorted(given), invalid) {
 		w.violation("not refused", "topic %s went from %v to %v by %v", first.name, first.config, next, given)
 	}
+	isInherited := w.sparesJobs() && next.RetainAge != first.config.RetainAge && next.RetainAge != forever && given.expectsDefaultAge()
 	for _, t := range w.partitionsOf(first.name) {
 		t.configure(next)
 	}
 	first.given = given
+	if isInherited {
+		first.inheritedAge = next.RetainAge
+	} else if given[retentionMs] != reset {
+		first.inheritedAge = 0
+	}
 }
 
 // deleteRecords trims a partition. As in Kafka, cleanup.policy=compact alone refuses it. -1 is the end.

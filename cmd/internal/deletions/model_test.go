@@ -52,7 +52,8 @@ type topic struct {
 	queues    map[string]*queue
 	cursors   map[string]*cursor
 
-	deletedQueues []string // immutable, and only in partition 0
+	inheritedAge  time.Duration // from the cluster; only in partition 0
+	deletedQueues []string      // immutable, and only in partition 0
 
 	given          pairs  // by Kafka's clients; immutable, and only in partition 0
 	forcedTo       uint64 // an erasure has asked for the compaction of the records below it
@@ -85,6 +86,7 @@ type item struct {
 	isTombstone bool
 	isErased    bool
 	isPacked    bool // certainly; any record may be
+	isUnclaimed bool // it was scheduled in format 6, while its topic had no queue
 	isOpen      bool
 	isAborted   bool
 
@@ -235,6 +237,9 @@ func (t *topic) configure(c record.TopicConfig) {
 		t.appendOnlyFrom = t.next()
 	}
 	t.given = t.given.afterNativeChange(t.config, c)
+	if c.RetainAge != t.config.RetainAge {
+		t.inheritedAge = 0
+	}
 	wasCompacted := t.isCompacted()
 	t.config = c
 	t.changedAt = time.Now()

@@ -35,7 +35,7 @@ func (w *world) checkKeepsAsMuch(t *topic, next record.TopicConfig) {
 	isShorter := next.RetainAge > 0 && next.RetainAge < now.RetainAge
 	isSmaller := next.RetainSize > 0 && (now.RetainSize == 0 || next.RetainSize < now.RetainSize)
 	beginsCompaction := next.Keys == record.KeysNewest && now.Keys != record.KeysNewest
-	dropsJobs := !next.KeepUnfinished && (now.KeepUnfinished || w.keepsUnfinished(t, now) && next.RetainAge > 0)
+	dropsJobs := !next.KeepUnfinished && (now.KeepUnfinished || w.keepsUnfinished(t, now) && next.RetainAge > 0 && next.RetainAge != now.RetainAge)
 	keepsLess := isShorter || isSmaller || beginsCompaction || dropsJobs
 	if keepsLess && t.next() > 0 && w.isProtected(t) {
 		w.violation("not refused", "the protected topic %s went from %v to %v", t.name, now, next)

@@ -56,6 +56,7 @@ func (w *world) add(t *topic, fresh ...*logv1.NewJob) {
 			if w.isAppended(t, j, res.Results[i]) {
 				r := &item{batch: batch, key: string(j.Record.Key), value: j.Record.Value, appendedAt: now, requestID: requestID{w.caller, j.RequestId}, priority: j.GetPriority()}
 				r.schedule(time.Duration(j.GetDelayMs()) * time.Millisecond)
+				r.isUnclaimed = !r.dueAt.IsZero() && w.sparesJobs() && len(t.queues) == 0
 				t.append(r)
 			}
 		}

@@ -112,10 +112,11 @@ func (m *model) ageOf(t *topic, v view) (time.Duration, cause) {
 
 // mayExpire returns why retention may take a record from plain readers.
 func (m *model) mayExpire(t *topic, r *item, v view) (causes []cause) {
-	if m.keepsUnfinished(t, v.TopicConfig) && !m.mayPass(t, r) || m.isPromised(t, r) {
+	isKept := m.keepsUnfinished(t, v.TopicConfig) && !m.mayPass(t, r) || m.awaitsQueue(t, r, v.TopicConfig)
+	if isKept && (v.KeepUnfinished || v.RetainSize == 0) || m.isPromised(t, r) {
 		return nil
 	}
-	if age, why := m.ageOf(t, v); age > 0 && time.Since(r.appendedAt) >= age {
+	if age, why := m.ageOf(t, v); !isKept && age > 0 && time.Since(r.appendedAt) >= age {
 		causes = append(causes, why)
 	}
 	if v.RetainSize > 0 && t.mayExceed(r, v) {
@@ -301,7 +302,7 @@ func (m *model) mustDelete(t *topic, r *item) deadlines {
 	if t.transaction != nil { // its batch may be the one that retention or compaction waits for
 		return due
 	}
-	keeps := m.keepsUnfinished(t, t.config)
+	keeps := m.mayKeepUnfinished(t)
 	mayPin := keeps || m.sparesJobs() && len(t.queues) > 0
 	isPassed := (!keeps || t.lastOfBatch(r) < t.passed()) && !(mayPin && t.awaitsLag(r))
 	if isPassed && !t.mayKeepStart() {

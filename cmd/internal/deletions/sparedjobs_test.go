@@ -3,6 +3,7 @@ package deletions
 import (
 	"context"
 	"errors"
+	"slices"
 	"testing"
 	"time"
 
@@ -27,7 +28,30 @@ func (m *model) sparesJobs() bool { return m.format >= entry.Format6 }
 
 // keepsUnfinished reports whether retention by these settings deletes only finished jobs.
 func (m *model) keepsUnfinished(t *topic, c record.TopicConfig) bool {
-	return c.KeepUnfinished || m.sparesJobs() && len(t.queues) > 0 && !isExempt(c)
+	return c.KeepUnfinished || len(t.queues) > 0 && m.hasOnlyClustersAge(t, c)
+}
+
+// hasOnlyClustersAge follows "The cluster's age" in docs/reference/kafka.md too: an inherited age "spares jobs as the cluster's does".
+func (m *model) hasOnlyClustersAge(t *topic, c record.TopicConfig) bool {
+	return m.sparesJobs() && (!isExempt(c) || c.RetainAge > 0 && c.RetainAge == m.topics[t.base()].inheritedAge)
+}
+
+// awaitsQueue follows: "Scheduled jobs are spared even before their topic has its first queue."
+func (m *model) awaitsQueue(t *topic, r *item, c record.TopicConfig) bool {
+	return r.isUnclaimed && r.restoredAt.IsZero() && m.lacksFirstQueue(t) && m.hasOnlyClustersAge(t, c)
+}
+
+func (m *model) lacksFirstQueue(t *topic) bool {
+	return len(t.queues) == 0 && len(m.topics[t.base()].deletedQueues) == 0
+}
+
+// mayKeepUnfinished is keepsUnfinished where the model is in doubt: a native age that equals the cluster's can become an inherited
+// one, and the switch or a restore spares only some scheduled records.
+func (m *model) mayKeepUnfinished(t *topic) bool {
+	c := t.config
+	mayHaveJobs := len(t.queues) > 0 || m.lacksFirstQueue(t) && slices.ContainsFunc(t.records, func(r *item) bool { return !r.dueAt.IsZero() })
+	mayInherit := c.RetainAge > 0 && m.topics[t.base()].given.expectsDefaultAge()
+	return c.KeepUnfinished || mayHaveJobs && (m.hasOnlyClustersAge(t, c) || m.sparesJobs() && mayInherit)
 }
 
 // mayLose returns why retention may end a job, pinned or not.
@@ -44,10 +68,10 @@ func (m *model) mayLose(t *topic, q *queue, j *job) []cause {
 		if !oldest.isReadable() { // pinned jobs go when the size takes the next record
 			oldest = t.firstFrom(0)
 		}
-		if m.keepsUnfinished(t, v.TopicConfig) || oldest == nil {
+		if v.KeepUnfinished || oldest == nil {
 			return nil
 		}
-		isSparedByAge := m.sparesJobs() && (j.isDead() || oldest != j.record)
+		isSparedByAge := m.sparesJobs() && (j.isDead() || oldest != j.record || m.keepsUnfinished(t, v.TopicConfig))
 		for _, c := range m.mayExpire(t, oldest, v) {
 			if c == topicSize || !isSparedByAge {
 				return []cause{jobLost}
@@ -69,7 +93,7 @@ func (m *model) mayYield(t *topic, q *queue, j *job, v view) bool {
 func (m *model) sizeBesideJobs(size int64) int64 {
 	rest := size
 	for _, t := range m.topics {
-		if !isExempt(t.config) && m.keepsUnfinished(t, t.config) {
+		if !isExempt(t.config) && m.mayKeepUnfinished(t) {
 			rest -= t.heldBytes()
 		}
 	}
@@ -150,6 +174,17 @@ func withOneTopic(t *testing.T, test func(*world, *topic)) map[string]int {
 		test(w, w.topics[topicNames[0]])
 	})
 	return counts
+}
+
+func TestAScheduledJobWaitsForTheFirstQueue(t *testing.T) {
+	withOneTopic(t, func(w *world, red *topic) {
+		w.reload(w.byRole(), change{"Retain.Age": time.Minute})
+		w.produce(red, 10, 0, "")
+		w.add(red, newJob(red, "", 0, 24*time.Hour))
+		w.sleep(2 * time.Minute)
+		require.EqualValues(t, 1, red.lowest)
+		require.Len(t, w.newQueue(red, nil, 0).jobs, 1)
+	})
 }
 
 func TestOnlyATopicsOwnLimitsDeleteItsJobs(t *testing.T) {

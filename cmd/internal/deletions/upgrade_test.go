@@ -40,11 +40,15 @@ func TestADryRunNamesWhatTheSwitchAffects(t *testing.T) {
 		w.setQueue(keyed, "two", nil)
 		w.deleteKey(keyed, keys[0])
 
+		early := create("early", nil)
+		w.add(early, newJob(early, "", 0, time.Minute))
+
 		got := effects()
-		require.Len(t, got, 3, "%q", got)
-		require.Contains(t, got[0], `unfinished jobs of queue "one" of topic "shared"`)
-		require.Contains(t, got[1], `at offsets 0 to 1 of topic "forgetful.dead"`)
-		require.Contains(t, got[2], `Topic "keyed" has several queues`)
+		require.Len(t, got, 4, "%q", got)
+		require.Contains(t, got[0], `topic "early", whose scheduled jobs wait for a queue`)
+		require.Contains(t, got[1], `unfinished jobs of queue "one" of topic "shared"`)
+		require.Contains(t, got[2], `at offsets 0 to 1 of topic "forgetful.dead"`)
+		require.Contains(t, got[3], `Topic "keyed" has several queues`)
 
 		w.upgrade()
 		require.Empty(t, effects())
