@@ -354,15 +354,6 @@ groups:
           summary: The figures of consumers at {{ $labels.instance }} are {{ $value | humanizeDuration }} old.
           description: Its survey does not finish. Alerts on cursors, queues and Kafka groups may be missing or outdated.
           runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdsurveystale
-      - alert: LogdTopicPinsDisk
-        expr: logd_topics_pinned_bytes > 0.8 * logd_topics_room_bytes
-        for: 10m
-        labels:
-          severity: warning
-        annotations:
-          summary: A topic with its own retention period holds {{ $value | humanize1024 }}B at {{ $labels.instance }}.
-          description: That is more than 80 % of retain.size or of the disk, and retain cannot free it. Clients notice nothing yet. When the disk is full, writes to all topics fail.
-          runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdtopicpinsdisk
       - alert: LogdTopicsNearLimit
         expr: max by (cluster, namespace, job) (logd_topics / logd_topics_limit) >= 0.8 or max by (cluster, namespace, job) (logd_topics_state_bytes / logd_topics_state_limit_bytes) >= 0.8 or max by (cluster, namespace, job) (logd_topics_fullest_share_ratio) >= 0.8
         for: 10m

@@ -227,10 +227,6 @@ func nodeAlerts() []Rule {
 			`logd_consumers_survey_age_seconds > 300`,
 			"The figures of consumers at {{ $labels.instance }} are {{ $value | humanizeDuration }} old.",
 			"Its survey does not finish. Alerts on cursors, queues and Kafka groups may be missing or outdated."),
-		alert(warning, "LogdTopicPinsDisk", "10m",
-			`logd_topics_pinned_bytes > 0.8 * logd_topics_room_bytes`,
-			"A topic with its own retention period holds {{ $value | humanize1024 }}B at {{ $labels.instance }}.",
-			"That is more than 80 % of retain.size or of the disk, and retain cannot free it. Clients notice nothing yet. When the disk is full, writes to all topics fail."),
 		// The ratio of the bytes is that of the fullest quota.
 		alert(warning, "LogdTopicsNearLimit", "10m",
 			`max by (`+by+`) (logd_topics / logd_topics_limit) >= 0.8 or max by (`+by+`) (logd_topics_state_bytes / logd_topics_state_limit_bytes) >= 0.8`+

@@ -33,6 +33,7 @@ var notShown = map[string]string{
 	`logd_consumer_last_dead_letter_timestamp_seconds`:                                             "for an alert; the dead letters are shown",
 	`logd_bucket_restore_point_timestamp_seconds`:                                                  "a timestamp; the age is shown",
 	`logd_topics_fullest_share_ratio`:                                                              "for an alert; the whole state is shown",
+	`logd_topics_(pinned|room)_bytes`:                                                              "the first is always 0, and the free disk space is shown",
 	`logproxy_gossip_health_score`:                                                                 "always 0, because a proxy never slows its probes",
 	`logproxy_route_tables_total`:                                                                  "the effects of a new table are shown",
 }

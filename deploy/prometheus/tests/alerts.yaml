@@ -657,21 +657,6 @@ tests:
         exp_samples:
           - {labels: '{alertname="LogdSurveyStale"}', value: 1}
 
-  - name: LogdTopicPinsDisk
-    interval: 1m
-    input_series:
-      - {series: 'up{cluster="c",job="logd",instance="n1"}', values: '1x25'}
-      - {series: 'logd_replica_leader{cluster="c",job="logd",instance="n1"}', values: '1x25'}
-      - {series: 'logd_topics_pinned_bytes{cluster="c",job="logd",instance="n1"}', values: '790x5 810x60'}
-      - {series: 'logd_topics_room_bytes{cluster="c",job="logd",instance="n1"}', values: '1000x60'}
-    promql_expr_test:
-      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 5m, exp_samples: []}
-      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 14m, exp_samples: []}
-      - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
-        eval_time: 20m
-        exp_samples:
-          - {labels: '{alertname="LogdTopicPinsDisk"}', value: 1}
-
   - name: LogdTopicsNearLimit
     interval: 1m
     input_series:

@@ -464,18 +464,6 @@ groups:
     for: 5m
     labels:
       severity: warning
-  - alert: LogdTopicPinsDisk
-    annotations:
-      description: That is more than 80 % of retain.size or of the disk, and retain
-        cannot free it. Clients notice nothing yet. When the disk is full, writes
-        to all topics fail.
-      runbook_url: https://github.com/logd-io/logd/blob/main/docs/ops/monitoring.md#logdtopicpinsdisk
-      summary: A topic with its own retention period holds {{ $value | humanize1024
-        }}B at {{ $labels.instance }}.
-    expr: logd_topics_pinned_bytes > 0.8 * logd_topics_room_bytes
-    for: 10m
-    labels:
-      severity: warning
   - alert: LogdTopicsNearLimit
     annotations:
       description: The leader's admin page names the limit and its largest user. At
