@@ -103,7 +103,7 @@ consume -linearizable -from 4711`,
 				}
 				if !hasCursor {
 					read := func(t *client.Topic, show showInPartition) error { return consume.RangePartitions(ctx, t, o, show) }
-					if style.JSON && *topic != "" && !selectsRecords(fs) {
+					if style.JSON && !selectsRecords(fs) {
 						read = func(t *client.Topic, show showInPartition) error {
 							return consume.Export(ctx, connect, t, *topic, style.AppendTime, show)
 						}

@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"compress/gzip"
+	"context"
 	"errors"
 	"os"
 	"path/filepath"
@@ -13,8 +14,12 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/cmd/internal/topicrestore"
 	"github.com/logd-io/logd/internal/clients/cli"
 	"github.com/logd-io/logd/internal/replica/export"
+	"github.com/logd-io/logd/pkg/client"
+	"github.com/logd-io/logd/pkg/devcluster/clustertest"
+	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
 func TestAnIncompleteResultIsAFailure(t *testing.T) {
@@ -74,6 +79,60 @@ func TestACopyHasThePinnedJobs(t *testing.T) {
 	partial := s.exitsWith(1, "consume -topic t -with-times")
 	require.Equal(t, 1, strings.Count(partial.stdout, "\n"))
 	require.Contains(t, partial.stderr, "pinned jobs")
+}
+
+func TestACopyHasDeadJobsThatArePinned(t *testing.T) {
+	c, s, _ := oneNode(t)
+	s.ok("queue create -topic default mail")
+	s.ok("produce dead done")
+	q := clustertest.Dial(t, c).Topic("default").Queue("mail")
+	got, err := q.Receive(t.Context(), client.ReceiveOptions{Wait: time.Minute})
+	require.NoError(t, err)
+	_, err = q.GiveUp(t.Context(), "broken", got[0].GetReceipt())
+	require.NoError(t, err)
+	s.ok("queue cancel -topic default mail 1")
+	s.ok("topic set -retain-age 1s default")
+	s.waitOutput("consume", "^$")
+	require.Contains(t, s.ok("consume -topic default -format json"), `"text":"dead"`)
+
+	s.ok("topic set -keep-unfinished -retain-size 1GiB default")
+	s.ok("produce -topic default -delay 24h waiting")
+	s.waitOutput("consume", "^$")
+	require.Contains(t, s.exitsWith(1, "consume -format json").stderr, "need -topic")
+}
+
+func TestABackupDuringARestoreIsAFailure(t *testing.T) {
+	c, user, admin := oneNode(t)
+	user.ok("produce -topic orders tea")
+	from, err := export.NewReader(strings.NewReader(admin.ok("backup")))
+	require.NoError(t, err)
+	f := c.Files(tlsconf.RoleAdmin)
+	node := c.Nodes()[0]
+	connect := &cli.Connect{Address: node.Addr(), Timeout: time.Minute, Certs: cli.Certs{CACert: f.CA, Cert: f.Cert, Key: f.Key}}
+	ctx, interrupt := context.WithCancel(t.Context())
+	defer interrupt()
+	_, err = topicrestore.Run(ctx, cli.Env{}, connect, topicrestore.Options{
+		Topic: "orders", As: "copy", Source: topicrestore.Source{Backup: from}, WorkDir: t.TempDir(),
+		Approve: func(*topicrestore.Plan) error { return nil },
+		OnStep: func(s topicrestore.Step) {
+			if s == topicrestore.Promoting {
+				interrupt()
+			}
+		},
+	})
+	require.ErrorContains(t, err, "unfinished")
+
+	requireLacksCopy := func(command string) {
+		file := filepath.Join(t.TempDir(), "backup.logd")
+		args := strings.Replace(command, "FILE", file, 1)
+		require.Contains(t, admin.exitsWith(1, args).stderr, "restore is unfinished: copy.")
+		listed := admin.ok("inspect verify", file)
+		require.Contains(t, listed, "\norders ")
+		require.NotContains(t, listed, "\ncopy ")
+	}
+	requireLacksCopy("backup -o FILE")
+	node.Stop()
+	requireLacksCopy("inspect export -uncommitted -o FILE " + node.Config().DataDir)
 }
 
 func TestCommandsReadAGzippedBackup(t *testing.T) {

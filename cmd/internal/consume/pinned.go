@@ -7,8 +7,12 @@ import (
 	"fmt"
 	"slices"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"github.com/logd-io/logd/internal/clients/cli"
 	"github.com/logd-io/logd/internal/clients/leaderconn"
+	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
 )
@@ -23,14 +27,17 @@ func Export(ctx context.Context, connect *cli.Connect, topic *client.Topic, name
 		return err
 	}
 	defer leader.Close()
-	e := exporter{leader: leader, show: show}
-	pinned := e.describe(ctx, name)
-	switch {
-	case pinned == 0:
-		return RangePartitions(ctx, topic, Options{}, show)
-	case withTimes:
-		e.listErr = errNoAppendTimes
+	if name == "" {
+		if err := RangePartitions(ctx, topic, Options{}, show); err != nil {
+			return err
+		}
+		return checkDefault(ctx, leader)
 	}
+	partitions, err := describeSoon(ctx, leader, name)
+	if err != nil {
+		return exportUndescribed(ctx, leader, topic, name, show)
+	}
+	e := exporter{leader: leader, show: show, withTimes: withTimes, partitions: partitions, next: make([]uint64, len(partitions))}
 	for i, p := range e.partitions {
 		if err := e.showPinned(ctx, i, p.GetLowest()); err != nil {
 			return err
@@ -52,50 +59,96 @@ func Export(ctx context.Context, connect *cli.Connect, topic *client.Topic, name
 			err = e.showPinned(ctx, i, p.GetNext()-p.GetUndecided())
 		}
 	}
-	if err == nil && e.listErr != nil {
-		return fmt.Errorf("the output lacks the topic's %d pinned jobs: %w. To read without them, give -from earliest; logd backup copies them too", pinned, e.listErr)
+	if err != nil || e.listErr == nil {
+		return err
 	}
-	return err
+	// Whoever may not list a queue can still export a topic without pinned jobs.
+	if errors.Is(e.listErr, errHiddenQueues) || status.Code(e.listErr) == codes.PermissionDenied {
+		if now, err := describe(ctx, leader, name); err == nil && !hasPinned(partitions) && !hasPinned(now) {
+			return nil
+		}
+	}
+	return lacksPinned(e.listErr)
 }
 
-var errNoAppendTimes = errors.New("-with-times cannot tell their append times")
+var (
+	errNoAppendTimes = errors.New("-with-times cannot tell their append times")
+	errHiddenQueues  = errors.New("you may not see all of its queues")
+)
+
+func lacksPinned(why error) error {
+	return fmt.Errorf("the output may lack the topic's pinned jobs: %w. To read without them, give -from earliest; logd backup copies them too", why)
+}
+
+// exportUndescribed is Export while the leader does not respond. The read needs none.
+func exportUndescribed(ctx context.Context, leader *leaderconn.Client, topic *client.Topic, name string, show func(*uint32, *logv1.Record) error) error {
+	isComplete := false
+	err := RangePartitions(ctx, topic, Options{}, func(partition *uint32, r *logv1.Record) error {
+		isComplete = isComplete || partition == nil && r.GetOffset() == 0 // no job lies below that
+		return show(partition, r)
+	})
+	if err != nil || isComplete {
+		return err
+	}
+	partitions, err := describe(ctx, leader, name)
+	switch {
+	case err != nil:
+		return lacksPinned(err)
+	case slices.ContainsFunc(partitions, func(p *logv1.Topic) bool { return p.GetQueues() > 0 && p.GetLowest() > 0 }):
+		return lacksPinned(errors.New("the leader has responded too late, so repeat the command"))
+	}
+	return nil
+}
+
+// checkDefault follows a read without a topic's name. That may be a read of a listener's own topic, which must not get the jobs of "default".
+func checkDefault(ctx context.Context, leader *leaderconn.Client) error {
+	if partitions, _ := describeSoon(ctx, leader, record.DefaultTopic); hasPinned(partitions) {
+		return lacksPinned(errors.New("they need -topic"))
+	}
+	return nil
+}
+
+func describe(ctx context.Context, leader *leaderconn.Client, name string) (partitions []*logv1.Topic, err error) {
+	err = leader.Do(ctx, func(ctx context.Context) (err error) {
+		partitions, err = leader.Topic(name).Partitions(ctx)
+		return err
+	})
+	return partitions, err
+}
+
+func describeSoon(ctx context.Context, leader *leaderconn.Client, name string) ([]*logv1.Topic, error) {
+	ctx, cancel := context.WithTimeout(ctx, describeTimeout)
+	defer cancel()
+	return describe(ctx, leader, name)
+}
+
+// hasPinned leaves out dead jobs, which only a list shows.
+func hasPinned(partitions []*logv1.Topic) bool {
+	return slices.ContainsFunc(partitions, func(p *logv1.Topic) bool { return p.GetPinnedJobs() > 0 })
+}
 
 // exporter is one run of Export.
 type exporter struct {
-	leader *leaderconn.Client
-	show   func(*uint32, *logv1.Record) error
+	leader    *leaderconn.Client
+	show      func(*uint32, *logv1.Record) error
+	withTimes bool
 
 	partitions []*logv1.Topic
 	next       []uint64 // for each partition, the offset below which all pinned jobs are shown
 	listErr    error    // why pinned jobs are missing
 }
 
-// describe sets the partitions, and returns how many pinned jobs they have. It leaves all errors to the read, which needs no leader.
-func (e *exporter) describe(ctx context.Context, name string) (pinned uint64) {
-	ctx, cancel := context.WithTimeout(ctx, describeTimeout)
-	defer cancel()
-	_ = e.leader.Do(ctx, func(ctx context.Context) (err error) {
-		e.partitions, err = e.leader.Topic(name).Partitions(ctx)
-		return err
-	})
-	e.next = make([]uint64, len(e.partitions))
-	for _, p := range e.partitions {
-		pinned += p.GetPinnedJobs()
-	}
-	return pinned
-}
-
 // showPinned shows the records of a partition's jobs up to the offset end, each once although several queues may have it.
 // It returns only the errors of show.
 func (e *exporter) showPinned(ctx context.Context, i int, end uint64) error {
-	if e.listErr != nil || e.next[i] >= end {
+	if e.listErr != nil || e.next[i] >= end || e.partitions[i].GetQueues() == 0 {
 		return nil //nolint:nilerr // Export reports listErr after the readable records
 	}
 	var partition *uint32
 	if len(e.partitions) > 1 {
 		partition = new(uint32(i))
 	}
-	lists := e.openLists(ctx, e.partitions[i].GetName())
+	lists := e.openLists(ctx, e.partitions[i])
 	for e.listErr == nil {
 		var first *logv1.Job
 		lists = slices.DeleteFunc(lists, func(l *jobList) bool {
@@ -115,6 +168,10 @@ func (e *exporter) showPinned(ctx context.Context, i int, end uint64) error {
 		if first.GetRecord() == nil {
 			continue
 		}
+		if e.withTimes {
+			e.listErr = errNoAppendTimes
+			break
+		}
 		if err := e.show(partition, recordOfJob(first)); err != nil {
 			return err
 		}
@@ -130,7 +187,8 @@ type jobList struct {
 	isLastPage   bool
 }
 
-func (e *exporter) openLists(ctx context.Context, topic string) (lists []*jobList) {
+func (e *exporter) openLists(ctx context.Context, p *logv1.Topic) (lists []*jobList) {
+	topic := p.GetName()
 	var queues []*logv1.Queue
 	e.listErr = e.leader.Do(ctx, func(ctx context.Context) (err error) {
 		queues, err = e.leader.Queues(ctx, topic)
@@ -139,14 +197,10 @@ func (e *exporter) openLists(ctx context.Context, topic string) (lists []*jobLis
 	for _, q := range queues {
 		lists = append(lists, &jobList{topic: topic, queue: q.GetName()})
 	}
-	if e.listErr == nil && len(lists) == 0 && e.isPinned(topic) {
-		e.listErr = errors.New("you may see none of their queues")
+	if e.listErr == nil && len(lists) < int(p.GetQueues()) {
+		e.listErr = errHiddenQueues
 	}
 	return lists
-}
-
-func (e *exporter) isPinned(topic string) bool {
-	return slices.ContainsFunc(e.partitions, func(p *logv1.Topic) bool { return p.GetName() == topic && p.GetPinnedJobs() > 0 })
 }
 
 // firstJob returns the list's first job from an offset on, or nil at its end and after an error.
