@@ -74,7 +74,7 @@ func (p *Proxy) topicsForPage(ctx context.Context) (all []adminpage.Topic, _ err
 		for _, t := range page.GetTopics() {
 			all = append(all, adminpage.Topic{
 				ID: t.GetId(), Name: t.GetName(), Lowest: t.GetLowest(), Next: t.GetNext(), Bytes: t.GetBytes(), Held: t.GetHeldBytes(),
-				LastWrite: t.GetLastWrite(), Config: apiconf.FromTopic(t),
+				InGaps: t.GetGapOffsets(), LastWrite: t.GetLastWrite(), Config: apiconf.FromTopic(t),
 			})
 			req.After = t.GetName()
 		}

@@ -97,7 +97,7 @@ func TopicMetrics(meter *TopicMeter) prometheus.Collector {
 	m.pinned = m.add("logd_topics_pinned_bytes", "Always 0: no topic keeps the records of another on disk.")
 	m.capacity = m.add("logd_topics_room_bytes", "Disk space that the log and the packs may use: everything but the reserve, at most retain.size.")
 	m.failing = m.add("logd_topics_blocks_failing", "1 while this node leads and cannot apply a topic block of its configuration.")
-	m.records = m.add("logd_topic_records_total", "Records ever written to the topic: its next offset.", "topic")
+	m.records = m.add("logd_topic_records_total", "Records ever written to the topic: its next offset, without gaps.", "topic")
 	m.written = m.add("logd_topic_written_bytes_total", "Size of the records ever written to the topic.", "topic")
 	m.lowest = m.add("logd_topic_lowest_offset", "Lowest readable offset of the topic.", "topic")
 	m.size = m.add("logd_topic_bytes", "Size of the topic's readable records.", "topic")
@@ -131,7 +131,7 @@ func (m *topicMetrics) Collect(ch chan<- prometheus.Metric) {
 		if err != nil {
 			continue
 		}
-		ch <- prometheus.MustNewConstMetric(m.records, prometheus.CounterValue, float64(f.next), name)
+		ch <- prometheus.MustNewConstMetric(m.records, prometheus.CounterValue, float64(f.records), name)
 		ch <- prometheus.MustNewConstMetric(m.written, prometheus.CounterValue, float64(f.written), name)
 		gauge(ch, m.lowest, float64(f.Lowest), name)
 		gauge(ch, m.size, float64(f.Bytes), name)

@@ -144,6 +144,7 @@ func (m *TopicMeter) Summary() TopicSummary {
 type topicFigures struct {
 	catalog.Extent
 	next, written uint64
+	records       uint64 // next without the gaps
 	lastWrite     int64
 }
 
@@ -158,6 +159,7 @@ func (m *TopicMeter) figuresOf(name string) (sum topicFigures, _ error) {
 		sum.Stored += extent.Stored
 		sum.Held += extent.Held
 		sum.next += uint64(t.Next)
+		sum.records += t.Gaps().Count(0, t.Next)
 		sum.written += t.Bytes
 		sum.lastWrite = max(sum.lastWrite, t.LastWrite)
 	}
@@ -188,6 +190,7 @@ func (m *TopicMeter) NewTable() *adminpage.Topics {
 				shown = append(shown, adminpage.Topic{ID: t.ID, Name: t.Name, Config: t.Config})
 			}
 			shown[i].Next += uint64(t.Next)
+			shown[i].InGaps += uint64(t.Next) - t.Gaps().Count(0, t.Next)
 			shown[i].LastWrite = max(shown[i].LastWrite, t.LastWrite)
 		}
 		return shown, err

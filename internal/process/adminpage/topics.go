@@ -31,11 +31,17 @@ type Topic struct {
 	ID           uint64
 	Name         string
 	Lowest, Next uint64
+	InGaps       uint64 // how many offsets a restore or a failover has left out
 	Bytes        uint64 // the size of the records in [Lowest, Next)
 	Held         uint64 // the disk space that cannot be freed while the topic keeps its oldest record
 	LastWrite    int64  // unix nanoseconds; 0: never
 	Config       record.TopicConfig
 }
+
+// series names the offsets that a rate may compare. A gap would count as a burst of records.
+type series struct{ id, inGaps uint64 }
+
+func (t *Topic) series() series { return series{t.ID, t.InGaps} }
 
 // Topics makes the tables of the topics that were written last, and of the consumers that are furthest
 // behind. It lists them only while the page has a viewer.
@@ -50,7 +56,7 @@ type Topics struct {
 // listing is the topics at one moment. It is immutable.
 type listing struct {
 	at        time.Time
-	next      map[uint64]uint64 // by topic id
+	next      map[series]uint64
 	topics    rows
 	consumers rows
 	replaced  chan struct{} // closed when there is a newer listing
@@ -99,9 +105,9 @@ func (t *Topics) newListing(ctx context.Context, previous *listing) *listing {
 		l.topics.empty = "The topics cannot be listed: " + err.Error()
 		return l
 	}
-	l.next = make(map[uint64]uint64, len(all))
+	l.next = make(map[series]uint64, len(all))
 	for _, topic := range all {
-		l.next[topic.ID] = topic.Next
+		l.next[topic.series()] = topic.Next
 	}
 	slices.SortFunc(all, func(a, b Topic) int {
 		return cmp.Or(cmp.Compare(b.LastWrite, a.LastWrite), cmp.Compare(a.Name, b.Name))
@@ -121,7 +127,7 @@ func (t *Topics) row(topic Topic, now time.Time, previous *listing) Row {
 	if topic.LastWrite != 0 {
 		written = max(now.Sub(time.Unix(0, topic.LastWrite)), 0).Round(time.Second).String() + " ago"
 	}
-	if before, ok := previous.next[topic.ID]; ok && before <= topic.Next && now.Sub(previous.at) < maxListingAge {
+	if before, ok := previous.next[topic.series()]; ok && before <= topic.Next && now.Sub(previous.at) < maxListingAge {
 		rate = fmt.Sprintf("%.1f", float64(topic.Next-before)/now.Sub(previous.at).Seconds())
 	}
 	if t.measure == nil || t.measure(&topic) == nil {
