@@ -27,7 +27,10 @@ func Over(conn grpc.ClientConnInterface) Call {
 }
 
 // Point is an offset in a topic whose jobs lie in [Lowest, Next).
-type Point struct{ TopicID, Lowest, Next, Offset uint64 }
+type Point struct {
+	TopicID, Lowest, Next, Offset uint64
+	Gaps                          []*logv1.OffsetRange
+}
 
 // Locate returns the point that at names. No job from at on lies below its offset.
 func Locate(ctx context.Context, call Call, topic string, at syntax.Start) (Point, error) {
@@ -41,7 +44,8 @@ func Locate(ctx context.Context, call Call, topic string, at syntax.Start) (Poin
 	if byCluster := time.Unix(0, o.GetNow()).Add(-at.Ago); at.Ago > 0 && byCluster.Sub(at.Time).Abs() > time.Minute {
 		return Locate(ctx, call, topic, syntax.Start{Time: byCluster})
 	}
-	return Point{o.GetTopicId(), o.GetLowest(), o.GetNext(), apiconf.OverGaps(at, o.GetGaps(), o.GetNext()).Resolve(o.GetLowest(), o.GetNext(), o.GetAtTime())}, nil
+	offset := apiconf.OverGaps(at, o.GetGaps(), o.GetNext()).Resolve(o.GetLowest(), o.GetNext(), o.GetAtTime())
+	return Point{o.GetTopicId(), o.GetLowest(), o.GetNext(), offset, o.GetGaps()}, nil
 }
 
 // Rewind restarts a queue at an offset. If retention has passed an offset that came from a search, and so is not exact, the

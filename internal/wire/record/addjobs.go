@@ -21,11 +21,12 @@ const (
 	newJobPriority
 	newJobExpected
 	newJobDelete
+	newJobByKey
 )
 
 var newJobSchema = schema{
 	protowire.BytesType, protowire.BytesType, protowire.BytesType, protowire.BytesType, protowire.VarintType,
-	protowire.VarintType, protowire.VarintType, protowire.VarintType, protowire.VarintType,
+	protowire.VarintType, protowire.VarintType, protowire.VarintType, protowire.VarintType, protowire.VarintType,
 }
 
 // ParseAddJobs is ParseSchedule for a log.v1.AddJobsRequest. Each job is a part. If any job has a request id, each part is a
@@ -78,6 +79,8 @@ func (b *batchParser) jobPart(msg []byte) (p Part, id string, err error) {
 			p.Conditional = true
 		case newJobDelete:
 			p.Delete = n != 0
+		case newJobByKey:
+			p.IsByKey = n != 0
 		}
 		return err
 	})
@@ -95,6 +98,7 @@ func (b *batchParser) jobPart(msg []byte) (p Part, id string, err error) {
 	if err := b.addWithKey(rec, nil); err != nil {
 		return p, id, restate(err, "record", err.Error())
 	}
+	p.IsByKey = p.IsByKey && len(KeyField(rec)) > 0 && !p.AsksForKeys() // as in keyPart
 	p.Count = 1
 	p.Records = slices.Clip(b.records[begin:])
 	return p, id, p.checkComplete()

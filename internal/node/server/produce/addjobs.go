@@ -57,6 +57,9 @@ func (s *Service) commitJobs(ctx context.Context, parts []record.Part, ids []str
 		return r, err
 	}
 	w, err := s.prepareJobs(ctx, call.CallerOf(ctx), parts)
+	if err == nil {
+		err = s.refuseMissingTopics(ctx, &w)
+	}
 	if err != nil {
 		return r, err
 	}

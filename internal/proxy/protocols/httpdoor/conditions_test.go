@@ -26,7 +26,7 @@ var validWrites = map[string]struct{ query, body string }{
 	"PATCH /queues/{name}":         {query: "?lease=99s"},
 	"POST /queues/{name}/cancel":   {query: "?offsets=0"},
 	"POST /queues/{name}/move":     {query: "?offsets=1&due=1h"},
-	"POST /queues/{name}/redrive":  {query: "?offsets=0"},
+	"POST /queues/{name}/redrive":  {query: "?offsets=1"},
 	"POST /queues/{name}/rewind":   {query: "?to=1"},
 	"POST /v1/groups/{name}/reset": {query: "?to=latest"},
 	"POST /v1/transactions/abort":  {query: "?transactional_id=idle"},
@@ -59,6 +59,7 @@ func testEveryWriteEvaluatesConditions(w fixture) {
 		s.put(topic+"/queues/n?lease=1h", "").expect(200)
 		fill := strings.NewReplacer("{topic}", "conditional", "{name}", "n", "{key}", "k",
 			"{done}", s.post(topic+"/cursors/n/next", "").field("done"), "{receipt}", s.post(topic+"/queues/n/receive", "").field("receipt"))
+		s.post(topic+"/queues/n/move?offsets=1&due=2h", "").expect(200) // a job that a redrive takes
 		valid := validWrites[strings.Replace(route, "/v1/topics/{topic}", "", 1)]
 		body := fill.Replace(valid.body)
 		if strings.HasPrefix(path, "/v1/groups/") { // n is a native cursor, which no group may take

@@ -24,7 +24,7 @@ type problem struct {
 	Reason   string            `json:"reason"`
 	Message  string            `json:"message"`
 	Metadata map[string]string `json:"metadata,omitempty"`
-	Count    *int              `json:"count,omitempty"`  // for JSON lines: how many are known to be appended
+	Count    *int              `json:"count,omitempty"`  // for JSON lines: how many are known to be appended; for jobs: how many are changed
 	Routes   []string          `json:"routes,omitempty"` // for a wrong path
 	jobOutcomes
 

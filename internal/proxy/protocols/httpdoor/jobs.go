@@ -5,9 +5,12 @@ import (
 	"context"
 	"math"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/logd-io/logd/internal/base/syntax"
@@ -126,19 +129,31 @@ func (h jobHandler) redrive(ctx context.Context, x *exchange) error {
 	if req.GetOffsets() == nil && !req.GetAllDead() {
 		x.params.refuse("offsets", "choose jobs with offsets=3,17, or all dead ones with all_dead=true")
 	}
-	return h.change(ctx, x, logv1.Jobs_Redrive_FullMethodName, req)
+	return h.change(ctx, x, logv1.Jobs_Redrive_FullMethodName, req, req.GetOffsets())
 }
 
 func (h jobHandler) purge(ctx context.Context, x *exchange) error {
-	return h.change(ctx, x, logv1.Jobs_Purge_FullMethodName, &logv1.PurgeQueueRequest{Topic: x.topic, Queue: x.name(), Before: x.params.number("before")})
+	return h.change(ctx, x, logv1.Jobs_Purge_FullMethodName, &logv1.PurgeQueueRequest{Topic: x.topic, Queue: x.name(), Before: x.params.number("before")}, nil)
 }
 
-func (jobHandler) change(ctx context.Context, x *exchange, method string, req proto.Message) error {
+func (jobHandler) change(ctx context.Context, x *exchange, method string, req proto.Message, chosen []uint64) error {
 	var resp logv1.ChangeJobsResponse
 	if err := x.backend.call(ctx, method, req, &resp); err != nil {
 		return err
 	}
-	return x.respond(http.StatusOK, map[string]uint64{"count": resp.GetCount()})
+	return respondChanged(x, method, resp.GetCount(), len(slices.Compact(slices.Sorted(slices.Values(chosen)))))
+}
+
+// respondChanged fails if a call has ignored some of the chosen jobs, which then run at another time than the client expects. A job
+// that a cancellation ignores is finished already.
+func respondChanged(x *exchange, method string, changed uint64, chosen int) error {
+	if changed >= uint64(chosen) || method == logv1.Jobs_Cancel_FullMethodName {
+		return x.respond(http.StatusOK, map[string]uint64{"count": changed})
+	}
+	p := problemOf(status.Errorf(codes.FailedPrecondition,
+		"%d of the %d jobs were changed; the state of the others does not allow it, and GET /jobs/{offset} shows that state", changed, chosen))
+	p.Count = new(int(changed))
+	return p
 }
 
 func (h jobHandler) rewind(ctx context.Context, x *exchange) error {
@@ -182,8 +197,17 @@ func (jobHandler) locate(ctx context.Context, x *exchange) error {
 	if err != nil {
 		return err
 	}
+	type gapJSON struct {
+		First uint64 `json:"first_offset"`
+		Next  uint64 `json:"next_offset"`
+	}
+	var gaps []gapJSON
+	for _, g := range point.Gaps {
+		gaps = append(gaps, gapJSON{g.GetFirst(), g.GetNext()})
+	}
 	return x.respond(http.StatusOK, struct {
 		offsetsJSON
-		Offset uint64 `json:"offset"`
-	}{offsetsJSON{x.topic, point.TopicID, record.Offset(point.Lowest), record.Offset(point.Next)}, point.Offset})
+		Offset uint64    `json:"offset"`
+		Gaps   []gapJSON `json:"gaps,omitempty"`
+	}{offsetsJSON{x.topic, point.TopicID, record.Offset(point.Lowest), record.Offset(point.Next)}, point.Offset, gaps})
 }

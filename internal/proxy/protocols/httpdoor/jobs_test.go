@@ -83,7 +83,7 @@ func testJobs(w fixture) {
 		s.post(queue+bad, "").expect(400)
 	}
 	s.post(queue+"/redrive?all_dead=true", "").expect(200, `{"count":1}`)
-	s.post(queue+"/redrive?offsets=0,4", "").expect(200, `{"count":1}`)
+	s.post(queue+"/redrive?offsets=0,4", "").expect(409, `"count":1`)
 	s.post(queue+"/cancel", `{"offsets": [0, 1]}`).expect(200, `{"count":2}`)
 	s.get(queue+"/jobs/1").expect(200, `"state":"finished"`)
 	s.post(queue+"/purge?before=3", "").expect(200, `{"count":1}`)

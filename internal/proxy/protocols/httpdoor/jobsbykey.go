@@ -2,7 +2,6 @@ package httpdoor
 
 import (
 	"context"
-	"net/http"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -72,9 +71,11 @@ func (h jobHandler) changeChosen(ctx context.Context, x *exchange, method string
 	}
 	key := jobKey(&x.params)
 	if key == nil {
-		return h.change(ctx, x, method, request(x.params.numbers("offsets")))
+		offsets := x.params.numbers("offsets")
+		return h.change(ctx, x, method, request(offsets), offsets)
 	}
 	var count uint64
+	var chosen int
 	// The oldest jobs go first. They expire first, so a move beyond the retention period fails before it changes any.
 	list := &logv1.ListJobsRequest{Topic: x.topic, Queue: x.name(), Limit: jobsPerChange}
 	for more := true; more; {
@@ -96,6 +97,7 @@ func (h jobHandler) changeChosen(ctx context.Context, x *exchange, method string
 			return err
 		}
 		count += resp.GetCount()
+		chosen += len(offsets)
 	}
-	return x.respond(http.StatusOK, map[string]uint64{"count": count})
+	return respondChanged(x, method, count, max(chosen, 1)) // a key without jobs has had none moved either
 }

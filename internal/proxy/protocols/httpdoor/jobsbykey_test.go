@@ -36,7 +36,9 @@ func TestJobsByKey(t *testing.T) {
 	s.post(queue+"/cancel", `{"key":"ann"}`).expect(200, `{"count":4200}`)
 	s.post(queue+"/cancel?key=ann", "").expect(200, `{"count":0}`)
 	due := time.Now().Add(time.Hour).UTC().Format(time.RFC3339)
-	s.post(queue+"/move", `{"offsets":[0,4201],"due":"`+due+`"}`).expect(200, `{"count":1}`)
+	s.post(queue+"/move", `{"offsets":[0,4201],"due":"`+due+`"}`).expect(409, "1 of the 2 jobs", `"count":1`)
+	s.post(queue+"/move?offsets=0,0&due="+due, "").expect(200, `{"count":1}`)
+	s.post(queue+"/move?key=ann&due=1h", "").expect(409, `"count":0`)
 	s.get(queue+"/jobs?key=%00%FF").expect(200, `[{"offset":0,"state":"scheduled"`, due)
 
 	// The node's first page now has only finished jobs.

@@ -29,11 +29,11 @@ export function setToken(token) {
 
 // Problem is an error of the API. The status 0 means that no response came.
 export class Problem extends Error {
-  constructor(status, {message, reason, metadata}) {
+  constructor(status, {message, reason, metadata, count}) {
     super(reason === 'OFFSET_OUT_OF_RANGE' && metadata?.next
       ? `The topic has the offsets from ${metadata.lowest} on, and its next record gets ${metadata.next}.`
       : message.replace(/^\/log\.v1\.\S+: /, ''));
-    Object.assign(this, {status, reason, metadata, isTransient: [0, 429, 502, 503, 504].includes(status)});
+    Object.assign(this, {status, reason, metadata, count, isTransient: [0, 429, 502, 503, 504].includes(status)});
   }
 }
 
@@ -118,9 +118,13 @@ export async function describeTopic(name, signal) {
 // offsetsOf returns the offsets of a topic with one partition. Those of several are sums, which name no records.
 export async function offsetsOf(name, signal) {
   const topic = await get(`topics/${name}`, {}, signal);
-  if (!isSum(topic)) return topic;
+  if (!isSum(topic)) return topic.gap_offsets ? {...topic, gaps: (await get(`topics/${name}/locate`, {at: 'earliest'}, signal)).gaps} : topic;
   throw new Problem(409, {message: `The topic ${name} has several partitions.`, reason: 'PARTITIONED', metadata: {topic: name, partitions: topic.partitions}});
 }
+
+// recordsBetween counts the offsets [from, to) without a topic's gaps. The topic comes from offsetsOf or a locate.
+export const recordsBetween = ({gaps = []}, from, to) =>
+  gaps.reduce((n, gap) => n - Math.max(Math.min(to, gap.next_offset) - Math.max(from, gap.first_offset), 0), Math.max(to - from, 0));
 
 // offsetIn returns the offset that a person has typed, perhaps with separators, or null.
 export const offsetIn = (text) => /^#?\d[\d, _]*$/.test(text) ? Number(text.replace(/\D/g, '')) : null;

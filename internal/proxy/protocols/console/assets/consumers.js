@@ -1,6 +1,6 @@
 // The lists of cursors and queues, and one cursor.
 
-import {call, describeTopic, get, list, locate, offsetIn} from './api.js';
+import {call, describeTopic, get, list, locate, offsetIn, recordsBetween} from './api.js';
 import {h} from './dom.js';
 import {count, duration, number} from './format.js';
 import {ask, field, pointField, searchBox} from './forms.js';
@@ -136,9 +136,11 @@ export function askToDelete({topic, name, path}, noun, ...text) {
   });
 }
 
-const explainRewind = ({offset}, {next_offset: next, topic}) => [
+const explainRewind = ({offset, gaps}, {next_offset: next, topic}) => [
   `The cursor is at offset ${next} of ${topic}.`,
-  offset > next ? `Its readers will skip ${count(offset - next, 'record')}.` : `Its readers will get ${count(next - offset, 'record')} again.`,
+  offset > next
+    ? `Its readers will skip ${count(recordsBetween({gaps}, next, offset), 'record')}.`
+    : `Its readers will get ${count(recordsBetween({gaps}, offset, next), 'record')} again.`,
 ];
 
 export function cursorView(view) {

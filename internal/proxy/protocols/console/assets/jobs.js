@@ -60,7 +60,11 @@ function actions(queue, jobs, onchange) {
   const change = async (route, chosen, report, due) => {
     let changed = 0;
     for (const [path, some] of Map.groupBy(chosen, (job) => queueIn(queue, job.partition))) {
-      changed += (await call('POST', `${path}/${route}`, {offsets: some.map((job) => job.offset), due})).count;
+      const result = await call('POST', `${path}/${route}`, {offsets: some.map((job) => job.offset), due}).catch((error) => {
+        if (error.count === undefined) throw error;
+        return error; // it has changed only some
+      });
+      changed += result.count;
       onchange?.(some);
     }
     return `${report} ${count(changed, 'job')}.${changed < chosen.length ? ` ${chosen.length - changed} had changed meanwhile.` : ''}`;

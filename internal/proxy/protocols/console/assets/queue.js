@@ -1,6 +1,6 @@
 // One queue, and the changes to all of it.
 
-import {call, get, locateJobs, offsetsOf} from './api.js';
+import {call, get, locateJobs, offsetsOf, recordsBetween} from './api.js';
 import {askToDelete, askToRewind, askToRewindAll, describeConsumer, lagTiles, partitionSwitch, scopeOf} from './consumers.js';
 import {h} from './dom.js';
 import {count, exactDuration, number} from './format.js';
@@ -63,9 +63,9 @@ async function locateQueue(topic, point) {
 
 const forgets = (queue) => `The queue forgets all attempts, ${count(queue.in_flight, 'lease')} and ${count(queue.jobs?.dead ?? 0, 'dead job')}.`;
 
-const explainRewind = ({offset, readable, next_offset: next}, queue) => [
+const explainRewind = ({offset, readable, gaps, next_offset: next}, queue) => [
   offset < readable && `The queue keeps its pinned jobs at offsets ${offset} to ${readable - 1}.`,
-  `Workers will run the ${count(Math.max(next - Math.max(offset, readable), 0), 'job')} ${offset < readable ? 'after those' : 'from there on'}, including the finished ones.`,
+  `Workers will run the ${count(recordsBetween({gaps}, Math.max(offset, readable), next), 'job')} ${offset < readable ? 'after those' : 'from there on'}, including the finished ones.`,
   offset > queue.first_open_offset && `Unfinished jobs at offsets ${queue.first_open_offset} to ${offset - 1} will never run.`,
   forgets(queue),
 ];

@@ -3,7 +3,7 @@
 // The query has the filters, the order on the screen, and one of: from (read upwards), until (read downwards),
 // time (find that record, then use from), follow.
 
-import {list, offsetIn, offsetsOf} from './api.js';
+import {list, offsetIn, offsetsOf, recordsBetween} from './api.js';
 import {h, patch} from './dom.js';
 import {askToDownloadRecords} from './download.js';
 import {count, keyText, number, parseKey, visible} from './format.js';
@@ -171,6 +171,7 @@ function browse(view, scan) {
 // page shows a scan. control is the button of one that is not done.
 function page({topic, path, query, filter, isFiltered, isHistory, signal}, scan, control) {
   const [low, high] = scan.covered(), {lowest_offset: lowest, next_offset: next} = scan.topic, {order} = query;
+  const searched = recordsBetween(scan.topic, low, high);
   const records = scan.records.toSorted((a, b) => order === 'oldest' ? a.offset - b.offset : b.offset - a.offset);
   const pages = (id) => h('nav.row', {'aria-label': 'Pages'},
     linkButton('Oldest', href(path, {...filter, order: 'oldest'})),
@@ -178,7 +179,7 @@ function page({topic, path, query, filter, isFiltered, isHistory, signal}, scan,
     linkButton('Newer →', high < next && href(path, {...filter, order, from: high}), id && 'newer'),
     button('Newest', () => go(path, filter), {id: id && 'newest'}));
   const empty = () => {
-    if (lowest === next) return state('The topic has no records', link('Produce one', `topics/${topic}/produce`));
+    if (recordsBetween(scan.topic, lowest, next) === 0) return state('The topic has no records', link('Produce one', `topics/${topic}/produce`));
     if (filter.key !== filter.key?.trim()) return state('No record matches', 'The key begins or ends with a space, which counts as part of it.');
     if (isHistory) return state(query.from || query.until ? 'The key has no more records' : 'No record has this key');
     if (isFiltered) return state('No record matches');
@@ -189,8 +190,8 @@ function page({topic, path, query, filter, isFiltered, isHistory, signal}, scan,
       button('Download…', () => askToDownloadRecords(scan.topic, paramsOf(filter), records, signal), {disabled: records.length === 0}),
       linkButton('Follow live', href(path, {...filter, follow: 1}), 'follow'))),
     (isFiltered && !isHistory || control) && h('p.row.progress',
-      control && h('progress', {max: scan.end - scan.first, value: high - low, 'aria-label': 'Searched'}), control,
-      h('span', {role: 'status'}, `${number(records.length)} found in ${number(high - low)} of ${count(next - lowest, 'record')}`),
+      control && h('progress', {max: recordsBetween(scan.topic, scan.first, scan.end), value: searched, 'aria-label': 'Searched'}), control,
+      h('span', {role: 'status'}, `${number(records.length)} found in ${number(searched)} of ${count(recordsBetween(scan.topic, lowest, next), 'record')}`),
       filter.key && !isHistory && link('History of this key', `${path}/history`, {key: filter.key})),
     query.from < lowest && h('p.state.warn', `The records before offset ${lowest} are deleted.`),
     records.length > 0 ? recordTable(topic, records, {search: filter.text, ...isHistory && {hasKeys: false}}) : !control && empty(),
@@ -208,7 +209,7 @@ function follow({topic, path, filter, isFiltered, offsets, signal}) {
       const range = {from: seen.next_offset, until: now.next_offset, topic_id: now.id};
       const got = await listRows(topic, filter, {...range, order: 'newest', n: followedRecords}, signal);
       if (got.rest && !isFiltered) records = []; // so that the table has no gap
-      else if (got.rest && seen.id !== undefined && got.records.length < followedRecords) unsearched += got.rest.until - got.rest.from;
+      else if (got.rest && seen.id !== undefined && got.records.length < followedRecords) unsearched += recordsBetween(now, Number(got.rest.from), Number(got.rest.until));
       records = [...got.records, ...records].slice(0, followedRecords);
       seen = now;
     }

@@ -1,6 +1,6 @@
 // Creates, configures, trims and deletes a topic.
 
-import {call, describeTopic, get, locateJobs} from './api.js';
+import {call, describeTopic, get, locateJobs, recordsBetween} from './api.js';
 import {h} from './dom.js';
 import {count, exactDuration, exactSize, size} from './format.js';
 import {act, announce, ask, field, form, pointField, submit} from './forms.js';
@@ -168,7 +168,7 @@ async function save({topic, path}, values, changes) {
 
 async function askToTrim(topic, point) {
   const path = `topics/${topic}`;
-  const [{id, offset}, {lowest_offset: lowest, pinned_jobs: pinned}, cursors, queues] = await Promise.all([
+  const [{id, offset, gaps}, {lowest_offset: lowest, pinned_jobs: pinned}, cursors, queues] = await Promise.all([
     locateJobs(topic, point), describeTopic(topic), get(`${path}/cursors`), get(`${path}/queues`),
   ]);
   if (offset <= lowest) throw new Error('The topic has no records before that point.');
@@ -177,7 +177,7 @@ async function askToTrim(topic, point) {
     ...queues.queues.filter((q) => q.first_open_offset < offset).map((q) => `queue ${q.name}`),
   ];
   ask({
-    title: `Trim ${topic}?`, action: `Delete ${count(offset - lowest, 'record')}`,
+    title: `Trim ${topic}?`, action: `Delete ${count(recordsBetween({gaps}, lowest, offset), 'record')}`,
     text: [
       `This permanently deletes the records at offsets ${lowest} to ${offset - 1}.`,
       pinned > 0 && `It also deletes ${count(pinned, 'pinned job')} below those offsets.`,

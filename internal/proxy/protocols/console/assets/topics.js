@@ -14,7 +14,8 @@ import {waitingNote} from './transactions.js';
 export const recordsOf = (topic) => topic.next_offset - topic.lowest_offset - (topic.gap_offsets ?? 0);
 
 function rateOf(topic) {
-  const perSecond = rate(observe(`topic ${topic.id} ${topic.name}`, topic.next_offset));
+  // A gap begins a new series, or it would count as a burst of records.
+  const perSecond = rate(observe(`topic ${topic.id} ${topic.name} ${topic.gap_offsets ?? 0}`, topic.next_offset));
   return perSecond === null ? '…' : `${number(perSecond)}/s`;
 }
 
