@@ -104,6 +104,7 @@ func testConditionsOnAbsentResources(w fixture) {
 	s.put(topic+"-sibling", "").expect(201)
 	s.put(topic+"/queues/q", "", "If-Match: *").expect(412)
 	s.put(topic+"/keys/k", "v").expect(409, "KEYS_DISABLED", "PUT /v1/topics/unborn?keys=history")
+	s.put(topic+"/keys/k", "v", "Logd-Delay: 1h").expect(409, "KEYS_DISABLED")
 	s.post("/v1/batches", `{"parts":[{"topic":"unborn-sibling","records":[{"value":"v"}]},{"topic":"unborn","key":"k","records":[{"value":"v"}]}]}`).expect(409)
 	require.Empty(w, s.get(topic+"-sibling/records").expect(200).body)
 	for _, list := range []string{"/v1/transactions", "/v1/groups"} {

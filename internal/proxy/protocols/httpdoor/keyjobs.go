@@ -78,7 +78,9 @@ func (p keyPart) appendJobs(jobs []*logv1.NewJob) ([]*logv1.NewJob, error) {
 		case len(p.GetKey()) > 0 && !bytes.Equal(own, p.GetKey()):
 			return nil, errors.New("a record's key differs from the part's; leave it empty, or use one part for each key")
 		}
-		jobs = append(jobs, line.Job(p.GetTopic()))
+		job := line.Job(p.GetTopic())
+		job.ByKey = len(p.GetKey()) > 0
+		jobs = append(jobs, job)
 	}
 	if len(jobs) > record.MaxParts {
 		return nil, fmt.Errorf("a batch with due or priority has at most %d records; split it", record.MaxParts)
