@@ -80,7 +80,7 @@ func TestRestoreAndRecoverWithABucket(t *testing.T) {
 		require.Empty(t, admin.ok("consume -topic t -cursor c"))
 		require.NotEqual(t, leased.GetReceipt(), receive().GetReceipt())
 		require.Regexp(t, `"next_offset": \d{15}\b`, admin.ok("topic describe -format json t"))
-		require.Regexp(t, `^\d{15}\n$`, admin.ok(fmt.Sprintf("produce -topic lost-%d again", round)))
+		require.Regexp(t, `first offset \d{15} `, admin.ok(fmt.Sprintf("produce -topic lost-%d again", round)))
 		bare.waitOutput("status -admin "+node.Agent().AdminAddr(), "Restore point .*up to date")
 		node.Stop()
 		require.Contains(t, sh.exitsWith(0, "restore -skip-if-restored -take-over -from s3://logd/p", dir).stdout, "already restored")
