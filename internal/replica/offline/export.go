@@ -244,6 +244,9 @@ var errLacksRecords = errors.New("the entries lack records that a checkpoint cou
 // and a restore goes by that time for ages and for the erasures that the file lacks.
 func (x *exporter) lastEntryTime() (at int64) {
 	_ = x.node.Store.Log.Frames(x.Through, func(f *commitlog.Frame) error { // the export itself reports corruption
+		if f.Index < x.Through {
+			return nil
+		}
 		if f.Index == x.Through && !f.Damaged {
 			at = f.AppendedAt
 		}
