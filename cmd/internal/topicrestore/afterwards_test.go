@@ -124,3 +124,18 @@ func TestADigestNamesAGapUntilItIsListed(t *testing.T) {
 	require.NoError(t, err)
 	require.EqualValues(t, 2, report.Matched)
 }
+
+func TestAPlanNamesTheChangesThatARestoreUndoes(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, 1, nil)
+	s.produce("orders", "ann")
+	s.giveUp("orders")
+	file := s.backup()
+	_, err := logv1.NewTopicsClient(s.proxy.Conn()).DeleteQueue(s.ctx, &logv1.DeleteQueueRequest{Topic: "orders", Queue: "work"})
+	require.NoError(t, err)
+	_, err = s.proxy.Topic("orders").Set(s.ctx, client.TopicSettings{Partitions: new(uint32(3))})
+	require.NoError(t, err)
+	plan := s.mustRestore(file, Options{Replace: true}).Plan.String()
+	require.Contains(t, plan, "from 3 partitions to 1")
+	require.Contains(t, plan, "return with their jobs: work.")
+}

@@ -3,6 +3,7 @@ package topicrestore
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -28,6 +29,8 @@ type Plan struct {
 	Groups   []string         `json:"groups"`
 	Queues   []string         `json:"queues"`
 	Replaces []ReplacedTopic  `json:"replaces"`
+	// Revives has those of Queues that were deleted after the source was made.
+	Revives []string `json:"revived_queues,omitempty"`
 
 	// Erased is what the listed erasures have done; nil with -no-erasures.
 	Erased *tally `json:"erased,omitempty"`
@@ -52,9 +55,10 @@ type ReturningTopic struct {
 
 // ReplacedTopic is a whole topic that a restore deletes.
 type ReplacedTopic struct {
-	Name      string `json:"name"`
-	Offsets   uint64 `json:"offsets"`
-	Consumers int    `json:"consumers"`
+	Name       string `json:"name"`
+	Offsets    uint64 `json:"offsets"`
+	Consumers  int    `json:"consumers"`
+	Partitions int    `json:"partitions"`
 }
 
 // makePlan compares the import with the cluster, and returns an error if the restore must not begin.
@@ -91,6 +95,8 @@ func (j *job) makePlan(ctx context.Context) (*Plan, error) {
 	return p, nil
 }
 
+var errUnlistedErasures = errors.New("-no-erasures is refused")
+
 // noteLastErasure refuses -no-erasures if the cluster has erased records since the source was made, or cannot rule that out (U2).
 func (j *job) noteLastErasure(ctx context.Context, p *Plan) error {
 	d, err := j.cluster.describeWith(ctx, &nodev1.DescribeRequest{ErasuresOf: j.Topic})
@@ -110,8 +116,8 @@ func (j *job) noteLastErasure(ctx context.Context, p *Plan) error {
 	if d.GetLastErasure().GetForgotten() {
 		finding = fmt.Sprintf("the cluster does not remember whether records of topic %q were erased before %s", j.Topic, at.Format(offline.PointTimeLayout))
 	}
-	return fmt.Errorf("-no-erasures is refused: %s, and the source is from %s. List the erasures since then in a file for -erasures, which may be empty",
-		finding, p.SourceTime.Format(offline.PointTimeLayout))
+	return fmt.Errorf("%w: %s, and the source is from %s. List the erasures since then in a file for -erasures, which may be empty",
+		errUnlistedErasures, finding, p.SourceTime.Format(offline.PointTimeLayout))
 }
 
 // checkNulls refuses a topic whose null values or gaps the cluster cannot store. The copy would stop for them too, but
@@ -228,7 +234,12 @@ func (j *job) notePresent(ctx context.Context, p *Plan, d *description) error {
 				t.name, t.partitions, p.Returns[i].Partitions, t.obstacle)
 		}
 		if t.isWritten || t.consumers > 0 {
-			p.Replaces = append(p.Replaces, ReplacedTopic{t.name, t.offsets, t.consumers})
+			p.Replaces = append(p.Replaces, ReplacedTopic{t.name, t.offsets, t.consumers, t.partitions})
+		}
+	}
+	for _, name := range record.QueueNames(d.row(p.Topic).GetDeletedQueues()).All() {
+		if slices.Contains(p.Queues, name) {
+			p.Revives = append(p.Revives, name)
 		}
 	}
 	return nil

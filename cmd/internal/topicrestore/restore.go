@@ -133,10 +133,24 @@ func (j *job) run(ctx context.Context) (*Result, error) {
 			return nil, err
 		}
 	}
-	if err := j.begin(ctx); err != nil {
+	err = j.begin(ctx)
+	if errors.Is(err, errUnlistedErasures) {
+		err = errors.Join(err, j.discardImport())
+	}
+	if err != nil {
 		return nil, err
 	}
 	return j.resume(ctx)
+}
+
+// discardImport deletes an import that has erased records. No further run could use it, since that needs a list.
+func (j *job) discardImport() error {
+	j.dir.state.IsImported = false
+	// The state goes first, as in importAnew.
+	if err := errors.Join(j.stopNode(), j.dir.save()); err != nil {
+		return err
+	}
+	return j.dir.removeNode()
 }
 
 // importAnew replaces whatever the work directory has.

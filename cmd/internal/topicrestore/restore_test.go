@@ -85,7 +85,9 @@ func TestNoListedErasureIsUndone(t *testing.T) {
 	s.delete("orders")
 	s.requireRefused(file, Options{}, `topic "orders.dead" exists`)
 	s.delete("orders.dead")
-	s.requireRefused(file, Options{}, "-no-erasures is refused")
+	refusedDir := t.TempDir()
+	s.requireRefused(file, Options{WorkDir: refusedDir}, "-no-erasures is refused")
+	require.NoDirExists(t, filepath.Join(refusedDir, nodeDir))
 	s.requireRefused(file, Options{As: "old"}, "-no-erasures is refused")
 
 	// The target is a new cluster, so none of its files has had the values.

@@ -57,6 +57,14 @@ func (p *Plan) warnings() (all []string) {
 			add("Retention may delete %s of %s at once, by the age of %s.%s", count(t.Expired, "offset"), t.Name, cli.AgeText(t.AgeSeconds), remedy)
 		}
 	}
+	for _, t := range p.Replaces {
+		if back := p.Returns[0]; t.Name == back.Name && t.Partitions > back.Partitions {
+			add("The topic goes back from %d partitions to %d, so keys move. To add them again: logd topic set -partitions %[1]d", t.Partitions, back.Partitions)
+		}
+	}
+	if p.Revives != nil {
+		add("These queues were deleted since, and return with their jobs: %s.", strings.Join(p.Revives, ", "))
+	}
 	if e := p.Erased; e != nil && e.Unmatched != nil {
 		add("No record was found for %s of the list, first in line %d. Check the spelling.", count(uint64(len(e.Unmatched)), "key"), e.Unmatched[0])
 	}
