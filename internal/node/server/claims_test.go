@@ -47,9 +47,10 @@ func TestAResetToALaterOffsetIsAudited(t *testing.T) {
 		require.Empty(t, call(r.kafka.CommitOffsets(r.forAlice, req)).ok(t).String())
 		return r.log.With("audit: allowed", "cursor=g")
 	}
-	require.Empty(t, commit(r.join("g").Generation, "m", 2))
+	before := r.log.With("audit: allowed", "cursor=g")
+	require.Equal(t, before, commit(r.join("g").Generation, "m", 2))
 	call(r.kafka.LeaveGroup(r.forAlice, &nodev1.LeaveGroupRequest{Group: []byte("g"), Members: []*nodev1.GroupMemberName{{Id: []byte("m")}}})).ok(t)
-	require.Len(t, commit(0, "", 3), 1)
+	require.Len(t, commit(0, "", 3), len(before)+1)
 }
 
 // A consumer that assigns its own partitions commits as a tool does, but again and again.
@@ -57,9 +58,9 @@ func TestAResetOfAGroupThatNeverHadMembersIsAudited(t *testing.T) {
 	r := startKafkaGroup(t)
 	r.fill("orders", "b", "c")
 	commit := func(offset int64) []string {
-		req := &nodev1.CommitOffsetsRequest{Group: []byte("g"), Generation: -1, Offsets: []*nodev1.GroupOffset{{Topic: []byte("orders"), Offset: offset}}}
+		req := &nodev1.CommitOffsetsRequest{Group: []byte("solo"), Generation: -1, Offsets: []*nodev1.GroupOffset{{Topic: []byte("orders"), Offset: offset}}}
 		require.Empty(t, call(r.kafka.CommitOffsets(r.forAlice, req)).ok(t).String())
-		return r.log.With("audit: allowed", "cursor=g")
+		return r.log.With("audit: allowed", "cursor=solo")
 	}
 	require.Len(t, commit(2), 1)
 	require.Len(t, commit(3), 1)
