@@ -20,7 +20,9 @@ const (
 
 	claimedName = "billing"
 
-	policy = `p, node*, *, join
+	policy = `p, node1, *, join
+p, node2, *, join
+p, node3, *, join
 p, admin, *, admin
 p, admin, *, produce
 p, admin, *, consume
