@@ -261,8 +261,10 @@ func (t *topic) noteNewOffsets(r *restore, s *seenTopic) {
 	for t.next() < s.Next {
 		got := s.records[t.next()]
 		mayBeTombstone := len(listed) > 0 && t.isCompacted() && (!hasJumped || t.next() >= uint64(r.jumpTo))
-		if got == nil && mayBeTombstone { // a tombstone of a short age can go before the restore returns
-			got = &logv1.Record{Key: []byte(listed[0]), Tombstone: true, AppendTime: r.began.UnixNano()}
+		// The jump of the promotion may follow at once, in a partition that had none of the keys.
+		existing := slices.IndexFunc(listed, func(key string) bool { return len(t.history(key)) > 0 })
+		if got == nil && mayBeTombstone && (existing >= 0 || r.jumpTo == 0) { // a tombstone of a short age can go before the restore returns
+			got = &logv1.Record{Key: []byte(listed[max(existing, 0)]), Tombstone: true, AppendTime: r.began.UnixNano()}
 		}
 		if got == nil && r.jumpTo != 0 {
 			t.appendToGap()
