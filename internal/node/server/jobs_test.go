@@ -39,7 +39,7 @@ func TestOnlyAValidScheduleAddsAJob(t *testing.T) {
 	crowded := inHours(1, append([]string{"orders"}, make([]string, record.MaxProduceBatch/record.Overhead)...)...)
 	for req, want := range map[*logv1.ScheduleRequest]string{
 		inHours(1, "audit", "x"): "PermissionDenied", inHours(1, "orders"): "at least one record", inHours(1, "orders2", "x"): "topics.create",
-		inHours(367*24, "orders", "x"): "366 days", inHours(5, "orders", "x"): "only 5h", inHours(3, "orders2", "x"): "only 2h", crowded: "split the batch",
+		inHours(367*24, "orders", "x"): "366 days", inHours(5, "orders", "x"): "only 5h", crowded: "split the batch",
 	} {
 		require.ErrorContains(t, call(alice.Schedule(r.ctx, req)).err, want)
 	}

@@ -45,3 +45,14 @@ func TestAFullTopicSaysWhatFillsIt(t *testing.T) {
 		require.Equal(t, apierr.ReasonOverloaded, apierr.ReasonOf(err))
 	}
 }
+
+func TestTheClustersAgeLimitsAScheduleOnlyOnceTheQueuesAreDeleted(t *testing.T) {
+	r := startTopics(t, onlyOrders, func(c *server.Config) {
+		c.Retention = func() *nodev1.Retention { return &nodev1.Retention{AgeNanos: int64(time.Hour)} }
+	})
+	alice := r.jobsOf("alice")
+	call(alice.Schedule(r.ctx, inHours(2, "orders", "x"))).ok(t)
+	r.setMail(nil).ok(t)
+	call(r.root.DeleteQueue(r.ctx, &logv1.DeleteQueueRequest{Topic: "orders", Queue: "mail"})).ok(t)
+	require.ErrorContains(t, call(alice.Schedule(r.ctx, inHours(2, "orders", "x"))).err, "only 1h; create its queue again")
+}
