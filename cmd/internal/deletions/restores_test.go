@@ -175,6 +175,7 @@ func (w *world) noteRestore(r *restore) {
 		w.checkSparesNeighbours(r)
 	} else {
 		w.counts["erasure in a restore"]++
+		w.erasedAt[r.target()] = time.Now()
 	}
 	for _, t := range w.withLetters(r.target()) {
 		if t.hasHadRecords() {
