@@ -67,7 +67,9 @@ func (m *simModel) remember(index uint64, k simRequestID) {
 		m.forgottenIDs[m.keys[0].key] = index
 		m.keys = m.keys[1:]
 	}
-	if m.hasSwitched {
+	// A second row may outlast its first one, whose part is then appended again.
+	isKnown := k.part < 0 && slices.ContainsFunc(m.ids, func(x simRequestID) bool { return x.key == k.key && x.topic == k.topic && x.part == k.part })
+	if m.hasSwitched && !isKnown {
 		m.ids = append(m.ids, k)
 		m.evict(1)
 	}

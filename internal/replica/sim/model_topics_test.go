@@ -307,6 +307,10 @@ func (m *simModel) decideParts(index uint64, h *entry.Batch) (out []machine.Part
 				id.spread = &simSpread{*out[i].Spread, m.next}
 			}
 			m.remember(index, id)
+			if id.spread != nil && len(id.spread.Offsets) > 1 && m.format >= entry.Format6 {
+				id.part = -1 - id.part // a second row, which only a restored topic reads
+				m.remember(index, id)
+			}
 			if p.Kafka != nil { // only a group's first part has it
 				m.topic(p.Topic).rememberKafka(h.Parts[from:len(out)])
 			}
