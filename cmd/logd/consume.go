@@ -27,7 +27,8 @@ func consumeCommand() cli.Command {
 		Long: `Prints the records from -from up to -until, one per line: the value or, with -format json, an
 object with all fields, which 'logd produce -input json' can append again. A time in -from and
 -until is the append time; -time-from and -time-until filter by the record's own time.
-Offsets that compaction has removed are skipped, but -from -5 counts them.
+Compacted and aborted records are skipped, and -from -5 does not count them. If a record lies
+behind an open Kafka transaction, the command waits 5 seconds, and then exits with 1.
 -record-key, -header and -text search the range. A record must meet all conditions. In a topic
 with keys, -record-key uses the index, except with -follow.
 
@@ -218,24 +219,6 @@ func styleFlags(fs *flag.FlagSet, env cli.Env) func() (consume.Style, error) {
 	}
 }
 
-// warnOfOpenRecords says if a read up to the end of the topic has ended at an open transaction. It stays silent after an error,
-// since the read itself has succeeded.
-func warnOfOpenRecords(ctx context.Context, env cli.Env, c *client.Client, topic string) {
-	if topic == "" { // only the proxy knows which topic that is
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, time.Second) // reads need no leader, but this call does
-	defer cancel()
-	open, err := c.Transactions(ctx, topic)
-	if err != nil || len(open.GetTransactions()) == 0 {
-		return
-	}
-	// A running producer always has a young one, which delays a reader no more than a follower's lag does.
-	if oldest := open.GetTransactions()[0]; time.Duration(oldest.GetAgeMs())*time.Millisecond >= time.Second {
-		warnf(env)("the output lacks all that follows the first record of an open transaction; 'logd transaction list' shows it")
-	}
-}
-
 type showInPartition = func(partition *uint32, r *logv1.Record) error
 
 func printRange(ctx context.Context, env cli.Env, connect *cli.Connect, topic string, o consume.Options,
@@ -257,9 +240,6 @@ func printRange(ctx context.Context, env cli.Env, connect *cli.Connect, topic st
 		}
 		return out.write(text)
 	})
-	if mayEndEarly := !o.Follow && !o.Linearizable && o.Until == nil && (o.Limit == 0 || o.Newest); mayEndEarly && err == nil {
-		warnOfOpenRecords(ctx, env, c, topic)
-	}
 	switch {
 	case err == nil || ctx.Err() == nil:
 	case o.Follow:

@@ -70,12 +70,7 @@ func (c *keyCall) list(ctx context.Context, prefix []byte) (*consume.KeyList, er
 	}
 	scanned := cli.ShowCounter(c.env, "scanning", "records")
 	defer scanned.Stop()
-	keys, err := consume.ListKeys(ctx, server, *c.topic, prefix, func() { scanned.Add(1) })
-	if err != nil {
-		return nil, err
-	}
-	warnOfOpenRecords(ctx, c.env, server, *c.topic)
-	return keys, nil
+	return consume.ListKeys(ctx, server, *c.topic, prefix, func() { scanned.Add(1) })
 }
 
 type listedKey struct {

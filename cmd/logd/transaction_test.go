@@ -35,11 +35,6 @@ func TestTransactionCommands(t *testing.T) {
 	require.NotContains(t, user.ok("transaction list -topic refunds"), "wide")
 	require.Regexp(t, `(?s)"transactional_id": "till".*"timeout_seconds": 3600.*"topic": "refunds".*"offset": 1`, user.ok("transaction list -topic refunds -format json"))
 	require.Contains(t, user.ok("topic describe refunds"), "logd transaction list")
-	require.Contains(t, user.exitsWith(1, "consume -topic refunds -from 2").stderr, "offset 1 belongs to a Kafka transaction that is still open")
-	early := user.exitsWith(0, "consume -topic refunds") // by now, the transaction is old enough for a warning
-	require.Equal(t, "before\n", early.stdout)
-	require.Contains(t, early.stderr, "the output lacks all that follows the first record of an open transaction")
-	require.Contains(t, user.exitsWith(0, "key list -topic refunds").stderr, "open transaction")
 
 	user.exitsWith(2, "transaction abort")
 	require.Contains(t, user.exitsWith(1, "transaction abort other").stderr, `"other" has no open transaction`)

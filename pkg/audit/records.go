@@ -49,7 +49,7 @@ func (tr *topicReader) all(ctx context.Context) Records {
 }
 
 // describe is Topic.Describe, but tells a missing permission from a missing topic. It refuses several partitions.
-// The description ends before the records of an open Kafka transaction, for which a reader would have to wait.
+// While a Kafka transaction is open, the description ends with the last plain or committed record, and all before that are decided.
 func describe(ctx context.Context, topic *client.Topic) (*logv1.Topic, error) {
 	t, err := topic.Describe(ctx)
 	if apierr.ReasonOf(err) == apierr.ReasonTopicNotFound {
@@ -59,8 +59,17 @@ func describe(ctx context.Context, topic *client.Topic) (*logv1.Topic, error) {
 	if err != nil {
 		return t, err
 	}
+	if err := topiclist.CheckSingle(t); err != nil || t.GetUndecided() == 0 {
+		return t, err
+	}
+	end := t.GetNext()
 	t.Next -= t.GetUndecided()
-	return t, topiclist.CheckSingle(t)
+	// The scan waits for the transactions that precede its record, or names them.
+	newest := client.Range{NewestFirst: true, Limit: 1}
+	return t, topic.WithID(cmp.Or(topic.ID(), t.GetId())).Scan(ctx, newest, func(r *logv1.Record) error {
+		t.Next = min(max(t.GetNext(), r.GetOffset()+1), end)
+		return nil
+	})
 }
 
 var errStopped = errors.New("the iteration has stopped")

@@ -24,7 +24,7 @@ func AtOffset(offset uint64) Bound { return Bound{syntax.Start{Offset: offset, E
 func AtTime(t time.Time) Bound { return Bound{syntax.Start{Time: t.UTC()}} }
 
 // BeforeEnd returns the Bound n records before the end of the topic. As From, it selects the last n records.
-// Compacted records count too.
+// Holes, such as those of compaction and of aborted transactions, do not count.
 func BeforeEnd(n uint64) Bound { return Bound{syntax.Start{Last: n, FromEnd: true}} }
 
 // asEnd returns b as the newer end of a range, or nil if that is open.
@@ -62,6 +62,9 @@ type Range struct {
 // Scan fails with OFFSET_OUT_OF_RANGE if From is an offset beyond the end of the topic, or if retention has deleted the
 // next record. With NewestFirst, it ends without an error at the oldest record that still exists. It never continues in
 // a new topic of the same name, but fails with TOPIC_NOT_FOUND.
+//
+// If a record of the range lies behind one of an open Kafka transaction, Scan waits five seconds for that to end. It then
+// fails with NOT_READ, and names the transaction.
 //
 // Scan is no snapshot of a topic with keys: compaction may remove a record whose replacement lies beyond the range.
 //
@@ -141,8 +144,8 @@ func (s bareSource) Probe(ctx context.Context, topicID, offset uint64) error {
 // scanSource is a Topic as a scan.Source and a scan.Index.
 type scanSource struct{ topic *Topic }
 
-func (s scanSource) Offsets(ctx context.Context, unixNano *int64) (*logv1.TopicOffsetsResponse, error) {
-	return s.topic.offsets(ctx, unixNano)
+func (s scanSource) Offsets(ctx context.Context, at *syntax.Start) (*logv1.TopicOffsetsResponse, error) {
+	return s.topic.offsets(ctx, at)
 }
 
 func (s scanSource) Probe(ctx context.Context, topicID, offset uint64) error {

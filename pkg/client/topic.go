@@ -5,7 +5,9 @@ import (
 	"errors"
 	"time"
 
+	"github.com/logd-io/logd/internal/base/syntax"
 	"github.com/logd-io/logd/internal/clients/scan"
+	"github.com/logd-io/logd/internal/wire/apiconf"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 
@@ -111,7 +113,7 @@ func (t *Topic) StableOffsets(ctx context.Context) (Offsets, error) {
 // OffsetAt is [Client.OffsetAt] for the topic.
 func (t *Topic) OffsetAt(ctx context.Context, at time.Time) (uint64, error) {
 	ns := int64(at.Sub(time.Unix(0, 0))) // Sub saturates where UnixNano would overflow
-	res, err := t.offsets(ctx, &ns)
+	res, err := t.offsets(ctx, &syntax.Start{Time: time.Unix(0, ns)})
 	if err != nil {
 		return 0, err
 	}
@@ -121,13 +123,26 @@ func (t *Topic) OffsetAt(ctx context.Context, at time.Time) (uint64, error) {
 	return res.GetAtTime(), nil
 }
 
-func (t *Topic) offsets(ctx context.Context, unixNano *int64) (*logv1.TopicOffsetsResponse, error) {
-	if t.named {
-		return t.client.topics.GetOffsets(ctx, &logv1.TopicOffsetsRequest{Topic: t.name, Time: unixNano})
+// OffsetOf returns the offset at which a reader of one partition begins for a Bound. BeforeEnd(0) is the Next of [Topic.StableOffsets].
+func (t *Topic) OffsetOf(ctx context.Context, b Bound) (uint64, error) {
+	if !b.at.Time.IsZero() {
+		return t.OffsetAt(ctx, b.at.Time)
 	}
-	res, err := t.client.log.GetOffsets(ctx, &logv1.GetOffsetsRequest{Time: unixNano})
+	res, err := t.offsets(ctx, &b.at)
+	if err != nil {
+		return 0, err
+	}
+	return apiconf.OffsetOf(b.at, res), nil
+}
+
+func (t *Topic) offsets(ctx context.Context, at *syntax.Start) (*logv1.TopicOffsetsResponse, error) {
+	req := apiconf.OffsetsRequest(t.name, at)
+	if t.named {
+		return t.client.topics.GetOffsets(ctx, req)
+	}
+	res, err := t.client.log.GetOffsets(ctx, &logv1.GetOffsetsRequest{Time: req.Time, Last: req.GetLast()})
 	if err != nil {
 		return nil, err
 	}
-	return &logv1.TopicOffsetsResponse{Lowest: res.GetLowest(), Next: res.GetNext(), AtTime: res.AtTime}, nil
+	return apiconf.TopicOffsets(res), nil
 }

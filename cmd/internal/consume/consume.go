@@ -9,9 +9,7 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/internal/base/syntax"
-	"github.com/logd-io/logd/internal/clients/cli"
 	"github.com/logd-io/logd/internal/clients/scan"
-	"github.com/logd-io/logd/internal/wire/apiconf"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"
@@ -93,15 +91,8 @@ func explainRange(err error) error {
 
 // resolve resolves s to an offset in the topic. The parameter log is the topic's range of readable offsets.
 func resolve(ctx context.Context, topic *client.Topic, s syntax.Start, log client.Offsets) (uint64, error) {
-	if ns := s.UnixNano(); ns != nil {
-		return topic.OffsetAt(ctx, time.Unix(0, *ns))
-	}
-	if s.FromEnd && s.Last > 0 && log.Next > log.Lowest {
-		gaps, err := topic.Gaps(ctx)
-		if err != nil && cli.Code(err) != "Unimplemented" { // a server with only log.v1.Log has none
-			return 0, err
-		}
-		s = apiconf.OverGaps(s, gaps, log.Next)
+	if !s.Time.IsZero() || s.Last > 0 {
+		return topic.OffsetOf(ctx, bound(s))
 	}
 	return s.Resolve(log.Lowest, log.Next, 0), nil
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/logd-io/logd/internal/base/syntax"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 
@@ -102,7 +103,7 @@ type cachedSource struct {
 	t *testing.T
 }
 
-func (cachedSource) Offsets(context.Context, *int64) (*logv1.TopicOffsetsResponse, error) {
+func (cachedSource) Offsets(context.Context, *syntax.Start) (*logv1.TopicOffsetsResponse, error) {
 	return &logv1.TopicOffsetsResponse{Next: 1000}, nil
 }
 

@@ -50,8 +50,8 @@ type currentSource struct {
 	topicID uint64 // as in Query
 }
 
-func (s currentSource) Offsets(ctx context.Context, unixNano *int64) (*logv1.TopicOffsetsResponse, error) {
-	got, err := s.Source.Offsets(ctx, unixNano)
+func (s currentSource) Offsets(ctx context.Context, at *syntax.Start) (*logv1.TopicOffsetsResponse, error) {
+	got, err := s.Source.Offsets(ctx, at)
 	if err != nil {
 		return nil, err
 	}
@@ -72,13 +72,15 @@ func (s currentSource) Offsets(ctx context.Context, unixNano *int64) (*logv1.Top
 		if err := wait.Sleep(ctx, backoff.Next()); err != nil {
 			return nil, err
 		}
-		got, err = s.Source.Offsets(ctx, unixNano)
+		got, err = s.Source.Offsets(ctx, at)
 		if err != nil {
 			return nil, err
 		}
 	}
 	got.Next = max(got.GetNext(), leader.Next)
-	got.Stable = nil // the transaction may have ended since. If not, the leader says so when it reads the key
+	// The transaction may have ended since. If not, the leader says so when it reads the key.
+	got.Stable = nil
+	got.RangeEnd = nil
 	return got, nil
 }
 

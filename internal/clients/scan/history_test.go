@@ -15,9 +15,9 @@ import (
 // catchingUp is a topic whose follower gets one more record before each call of Offsets.
 type catchingUp struct{ *fakeTopic }
 
-func (c catchingUp) Offsets(ctx context.Context, unixNano *int64) (*logv1.TopicOffsetsResponse, error) {
+func (c catchingUp) Offsets(ctx context.Context, at *syntax.Start) (*logv1.TopicOffsetsResponse, error) {
 	c.follower.Next = min(c.follower.Next+1, c.Next)
-	return c.fakeTopic.Offsets(ctx, unixNano)
+	return c.fakeTopic.Offsets(ctx, at)
 }
 
 func TestALinearizableHistoryHasTheLeadersBounds(t *testing.T) {

@@ -76,7 +76,7 @@ func (s *Scan) step(ctx context.Context, page *Page, each func([]byte) error) er
 	if s.index != nil {
 		return s.byIndex(ctx, page, each)
 	}
-	if err := s.awaitTransaction(ctx); err != nil {
+	if err := s.awaitNext(ctx); err != nil {
 		return err
 	}
 	if s.query.Newest {

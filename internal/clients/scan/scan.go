@@ -26,8 +26,8 @@ import (
 
 // Source makes the calls for one topic name.
 type Source interface {
-	// Offsets calls GetOffsets. The response may come from a follower that lags.
-	Offsets(ctx context.Context, unixNano *int64) (*logv1.TopicOffsetsResponse, error)
+	// Offsets calls GetOffsets with apiconf.OffsetsRequest. The response may come from a follower that lags.
+	Offsets(ctx context.Context, at *syntax.Start) (*logv1.TopicOffsetsResponse, error)
 	// Probe calls Consume and discards the record. OFFSET_OUT_OF_RANGE must have the leader's offsets.
 	Probe(ctx context.Context, topicID, offset uint64) error
 	// Stream passes every encoded ConsumeResponse of s, which is not empty, to each. It asks for holes, and sends s.Clean.
@@ -84,6 +84,8 @@ type Scan struct {
 
 // Open resolves q. It returns OFFSET_OUT_OF_RANGE if From is an offset beyond the topic's end or, oldest first, one that
 // retention has deleted. Other bounds are moved into the topic. If Until is not after From, the range is empty.
+//
+// A range up to the end has all plain and committed records that exist by now, also those behind an open one.
 func Open(ctx context.Context, src Source, q Query) (*Scan, error) {
 	until := syntax.Start{FromEnd: true}
 	if q.Until != nil {
@@ -93,18 +95,26 @@ func Open(ctx context.Context, src Source, q Query) (*Scan, error) {
 	if err != nil {
 		return nil, err
 	}
-	topic, first := locate(got, q.From)
+	topic := Span{got.GetTopicId(), got.GetLowest(), got.GetNext(), nil}
 	id := cmp.Or(q.TopicID, topic.TopicID)
 	isOtherTopic := id != topic.TopicID
-	_, next := locate(got, until)
-	if !until.Time.IsZero() {
+	stable := got.Stable
+	first := apiconf.OffsetOf(q.From, got)
+	end := RangeEnd(got)
+	switch {
+	case q.From == syntax.Start{FromEnd: true}: // the caller wants only new records
+		end = first
+	case first > end && got.RangeEnd == nil: // a node of v0.5.0 does not tell what follows the open record
+		end = topic.Next
+	}
+	next := until.Resolve(topic.First, end, 0)
+	if !until.Time.IsZero() || until.Last > 0 {
 		got, err = offsetsFor(ctx, src, until)
 		if err != nil {
 			return nil, err
 		}
-		var again Span
-		again, next = locate(got, until)
-		isOtherTopic = isOtherTopic || again.TopicID != id
+		next = apiconf.OffsetOf(until, got)
+		isOtherTopic = isOtherTopic || got.GetTopicId() != id
 	}
 	// A node that has nothing as new as From cannot place it among the records that it lacks, so its own end applies.
 	isUnplaced := !q.From.Time.IsZero() && first == topic.Next
@@ -120,7 +130,19 @@ func Open(ctx context.Context, src Source, q Query) (*Scan, error) {
 		if isOtherTopic && (!q.From.Time.IsZero() || !until.Time.IsZero()) {
 			return nil, apierr.NotRead{Why: "a node still has an earlier topic of this name"}
 		}
-		first, next = q.From.Resolve(topic.First, topic.Next, first), until.Resolve(topic.First, topic.Next, next)
+		// The leader's error tells nothing of holes and open records, so what the node has found out about those stays.
+		if isOtherTopic || stable == nil || first > got.GetNext() {
+			end = topic.Next
+		}
+		if isOtherTopic || q.From.Last == 0 && stable == nil {
+			first = q.From.Resolve(topic.First, topic.Next, first)
+		}
+		if isOtherTopic || until.Last == 0 {
+			next = until.Resolve(topic.First, end, next)
+		}
+	}
+	if !until.Exact {
+		next = min(next, end)
 	}
 	wouldSkip := first < topic.First && !q.Newest // a caller that resumes must learn of the gap
 	if q.From.Exact && (first > topic.Next || wouldSkip) {
@@ -128,14 +150,14 @@ func Open(ctx context.Context, src Source, q Query) (*Scan, error) {
 	}
 	first = max(first, topic.First)
 	rest := Span{id, first, max(first, min(next, topic.Next)), q.Clean}
-	s := &Scan{query: q, matcher: q.Filter.Matcher(), rest: rest, isAnchored: q.From.Exact, window: firstWindow, stable: got.Stable}
+	s := &Scan{query: q, matcher: q.Filter.Matcher(), rest: rest, isAnchored: q.From.Exact, window: firstWindow, stable: stable}
 	s.SetSource(src)
 	return s, nil
 }
 
-// offsetsFor returns the topic's offsets as some node has them, with what locate needs for the given point.
+// offsetsFor returns the topic's offsets as some node has them, with what apiconf.OffsetOf needs for the given point.
 func offsetsFor(ctx context.Context, src Source, at syntax.Start) (*logv1.TopicOffsetsResponse, error) {
-	got, err := src.Offsets(ctx, at.UnixNano())
+	got, err := src.Offsets(ctx, &at)
 	if err != nil {
 		return nil, err
 	}
@@ -145,11 +167,10 @@ func offsetsFor(ctx context.Context, src Source, at syntax.Start) (*logv1.TopicO
 	return got, nil
 }
 
-// locate returns the readable offsets, and the offset of the given point.
-func locate(got *logv1.TopicOffsetsResponse, at syntax.Start) (Span, uint64) {
-	end := ReadableEnd(got)
-	// A start by time may lie behind an open record. It stays there, or the reader would get older records than it asked for.
-	return Span{got.GetTopicId(), got.GetLowest(), end, nil}, apiconf.OverGaps(at, got.GetGaps(), end).Resolve(got.GetLowest(), end, got.GetAtTime())
+// RangeEnd returns the offset at which a range of a whole partition ends, as the node has decided it. A node of v0.5.0 reports only
+// the stable offset.
+func RangeEnd(offsets *logv1.TopicOffsetsResponse) uint64 {
+	return *cmp.Or(offsets.RangeEnd, offsets.Stable, &offsets.Next)
 }
 
 // ReadableEnd returns the offset up to which a reader gets records without waiting: the first open record of a transaction, or

@@ -19,13 +19,14 @@ import (
 // fakeTopic is a Source. Record n was appended at second n, and its own time is second n%10.
 type fakeTopic struct {
 	Span
-	follower  *Span          // what Offsets sees, if it lags
-	stable    func() *uint64 // nil: the topic has no transactions
+	follower  *Span // what Offsets sees, if it lags
 	size      func(offset uint64) int
 	before    func(offset uint64) error  // called before each record
 	holeEnd   func(offset uint64) uint64 // 0 for a record; nil: the topic has no keys
 	clean     uint64
 	sentClean *uint64 // by the last stream
+
+	describeOpen func(*logv1.TopicOffsetsResponse) // nil: the topic has no transactions
 
 	streams, bytes, longestStream int
 }
@@ -34,17 +35,17 @@ func newTopic(first, next uint64) *fakeTopic {
 	return &fakeTopic{Span: Span{7, first, next, nil}, size: func(uint64) int { return 10 }, before: func(uint64) error { return nil }}
 }
 
-func (f *fakeTopic) Offsets(_ context.Context, unixNano *int64) (*logv1.TopicOffsetsResponse, error) {
+func (f *fakeTopic) Offsets(_ context.Context, at *syntax.Start) (*logv1.TopicOffsetsResponse, error) {
 	s := f.Span
 	if f.follower != nil {
 		s = *f.follower
 	}
 	got := &logv1.TopicOffsetsResponse{TopicId: s.TopicID, Lowest: s.First, Next: s.Next}
-	if f.stable != nil {
-		got.Stable = f.stable()
+	if f.describeOpen != nil {
+		f.describeOpen(got)
 	}
-	if unixNano != nil {
-		got.AtTime = new(min(max(uint64(*unixNano/1e9), s.First), s.Next))
+	if at != nil && !at.Time.IsZero() {
+		got.AtTime = new(min(max(uint64(*at.UnixNano()/1e9), s.First), s.Next))
 	}
 	return got, nil
 }

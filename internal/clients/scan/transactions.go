@@ -1,6 +1,7 @@
 package scan
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -13,25 +14,28 @@ import (
 // of a dead one can stay open for an hour.
 const transactionWait = 5 * time.Second
 
-// isHeld reports whether the scan's next record lies at or behind an open one. Only a caller's own bound can lead there. To end
-// the range early would tell that caller that the records do not exist.
-func (s *Scan) isHeld() bool {
-	if s.stable == nil {
-		return false
-	}
+// AwaitAll waits for the transactions that hold any part of the range. A caller that cannot report an error after the first
+// record calls it before Read.
+func (s *Scan) AwaitAll(ctx context.Context) error { return s.awaitDecided(ctx, s.rest.Next) }
+
+// awaitNext waits while the scan's next record lies at or behind an open one. To end the range there would tell the caller
+// that the later records do not exist.
+func (s *Scan) awaitNext(ctx context.Context) error {
 	if s.query.Newest {
-		return s.rest.Next > *s.stable
+		return s.AwaitAll(ctx)
 	}
-	return s.rest.First >= *s.stable
+	return s.awaitDecided(ctx, s.rest.First+1)
 }
 
-// awaitTransaction waits while the scan is held. It returns NOT_READ with the cause if that takes too long.
-func (s *Scan) awaitTransaction(ctx context.Context) error {
+// awaitDecided waits until no record below an offset is open. It returns NOT_READ with the cause if one stays so for too long.
+func (s *Scan) awaitDecided(ctx context.Context, end uint64) error {
 	backoff := wait.Backoff{Min: 5 * time.Millisecond, Max: 200 * time.Millisecond}
-	for deadline := time.Now().Add(transactionWait); s.isHeld(); {
+	deadline := time.Now().Add(transactionWait)
+	var cause string
+	for s.rest.Len() > 0 && s.stable != nil && *s.stable < end {
 		if time.Now().After(deadline) {
-			return apierr.NotRead{Why: fmt.Sprintf("offset %d belongs to a Kafka transaction that is still open after %v; "+
-				"'logd transaction list' shows it; retry, or end the range there", *s.stable, transactionWait)}
+			cause = cmp.Or(cause, fmt.Sprintf("offset %d belongs to a Kafka transaction that is still open; 'logd transaction list' shows it", *s.stable))
+			return apierr.NotRead{Why: fmt.Sprintf("%s; the range has waited %v for it: retry, or end the range at that offset", cause, transactionWait)}
 		}
 		if err := wait.Sleep(ctx, backoff.Next()); err != nil {
 			return err
@@ -40,7 +44,11 @@ func (s *Scan) awaitTransaction(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		if got.GetStable() > *s.stable { // another transaction holds the range now
+			deadline = time.Now().Add(transactionWait)
+		}
 		s.stable = got.Stable
+		cause = got.GetStableCause()
 	}
 	return nil
 }

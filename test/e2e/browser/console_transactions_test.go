@@ -15,12 +15,14 @@ func endATransaction(t *testing.T, p person, brokers []string) {
 	producer := txntest.New(t, brokers, "<b>till</b>")
 	producer.Write(&kgo.Record{Topic: "payouts", Value: []byte("paid out")}).Commit()
 	producer.Write(&kgo.Record{Topic: "payouts", Value: []byte("undecided")})
-	p.produce(t, "payouts", 1)
 	showsOpenRecord := func() bool { return eval[bool](p.tab, `document.body.innerText.includes('undecided')`) }
 
 	p.goTo("topics/payouts")
-	p.sees("paid out", "2 offsets at the end wait for an open Kafka transaction")
+	p.sees("paid out")
 	require.False(t, showsOpenRecord())
+	p.produce(t, "payouts", 1)
+	p.goTo("topics/payouts?order=oldest")
+	p.sees(`under the transactional id "<b>till</b>"`, "2 offsets at the end wait for an open Kafka transaction")
 	p.click("an open Kafka transaction")
 	p.sees("<b>till</b>", "payouts:0 at 1")
 	p.requireNames("transactions")

@@ -132,9 +132,6 @@ func (k *keyCall) decodeForWhole(in *call.Frame, req keysRequest) (err error) {
 	return err
 }
 
-// openWait is how long a key's history waits for an open transaction, unless the caller is a proxy.
-const openWait = 5 * time.Second
-
 // respond returns the encoded response, or nil if a Get finds no key. It waits a little for the transactions that were open
 // when the call began, if the response depends on them.
 func (k *keyCall) respond(ctx context.Context, seen uint64, timeout time.Duration) ([]byte, error) {
@@ -149,7 +146,7 @@ func (k *keyCall) respond(ctx context.Context, seen uint64, timeout time.Duratio
 			return nil, err
 		}
 		if !time.Now().Before(deadline) {
-			return nil, apierr.NotRead{Why: call.ExplainLookup(k.name, open)}
+			return nil, k.s.refuseOpen(open)
 		}
 	}
 }

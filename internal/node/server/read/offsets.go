@@ -6,6 +6,7 @@ import (
 
 	"github.com/logd-io/logd/internal/node/server/call"
 	"github.com/logd-io/logd/internal/node/server/progress"
+	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/replica/store/pack"
 	"github.com/logd-io/logd/internal/wire/apiconf"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
@@ -24,11 +25,11 @@ const maxSilence = 4 * time.Second
 // GetOffsets returns where the topic "default" begins and ends on this node.
 func (s *Service) GetOffsets(ctx context.Context, req *logv1.GetOffsetsRequest) (*logv1.GetOffsetsResponse, error) {
 	q := s.readDefault(call.CallerOf(ctx))
-	o, err := s.offsets(ctx, &q, req.Time)
+	o, err := s.offsets(ctx, &q, req.Time, req.GetLast())
 	if err != nil {
 		return nil, err
 	}
-	return &logv1.GetOffsetsResponse{Lowest: o.Lowest, Next: o.Next, AtTime: o.AtTime}, nil
+	return apiconf.LogOffsets(o), nil
 }
 
 // GetTopicOffsets returns where a topic begins and ends on this node.
@@ -37,7 +38,7 @@ func (s *Service) GetTopicOffsets(ctx context.Context, req *logv1.TopicOffsetsRe
 	if err != nil {
 		return nil, err
 	}
-	return s.offsets(ctx, &q, req.Time)
+	return s.offsets(ctx, &q, req.Time, req.GetLast())
 }
 
 // TopicOffsets is Topics.GetOffsets for proxies.
@@ -47,19 +48,19 @@ func (s *Service) TopicOffsets(ctx context.Context, req *nodev1.OffsetsRequest) 
 		return nil, err
 	}
 	q.isProxy = true
-	o, err := s.offsets(ctx, &q, req.Time)
+	o, err := s.offsets(ctx, &q, req.Time, req.GetLast())
 	if err != nil {
 		return nil, err
 	}
 	return &nodev1.OffsetsResponse{
-		Lowest: o.Lowest, Next: &o.Next, AtTime: o.AtTime, Stable: o.Stable, TopicId: o.TopicId, Visible: uint64(q.topic.Position),
-		Gaps: apiconf.GapsOf(o.GetGaps()).Bounds(),
+		Lowest: o.Lowest, Next: &o.Next, AtTime: o.AtTime, AtLast: o.AtLast, TopicId: o.TopicId, Visible: uint64(q.topic.Position),
+		Stable: o.Stable, RangeEnd: o.RangeEnd, StableCause: o.StableCause, Gaps: apiconf.GapsOf(o.GetGaps()).Bounds(),
 	}, nil
 }
 
 // offsets opens q and returns the range of offsets in its topic. If unixNano is not nil, it also returns the offset at
-// that time.
-func (s *Service) offsets(ctx context.Context, q *readCall, unixNano *int64) (*logv1.TopicOffsetsResponse, error) {
+// that time. If last is not 0, it also returns where so many last records begin.
+func (s *Service) offsets(ctx context.Context, q *readCall, unixNano *int64, last uint64) (*logv1.TopicOffsetsResponse, error) {
 	if err := s.awaitOwnTerm(ctx); err != nil {
 		return nil, err
 	}
@@ -82,7 +83,25 @@ func (s *Service) offsets(ctx context.Context, q *readCall, unixNano *int64) (*l
 	resp := &logv1.TopicOffsetsResponse{Lowest: uint64(lowest), Next: uint64(q.topic.Next), TopicId: q.topic.ID}
 	resp.Gaps = apiconf.GapRanges(q.topic.Gaps().Within(lowest, q.topic.Next))
 	if q.topic.HasOpenRecords() {
+		end, err := await(func() (record.Offset, error) { return s.Catalog.Records.RangeEnd(q.topic.NoWait()) })
+		if err != nil {
+			return nil, err
+		}
 		resp.Stable = new(uint64(q.topic.ReadEnd()))
+		resp.RangeEnd = (*uint64)(&end)
+		resp.StableCause = s.explainOpen(&catalog.OpenError{Topic: q.topic.Name, Offset: q.topic.ReadEnd()})
+	}
+	if last > 0 {
+		countdown := catalog.Countdown{Offset: q.topic.Next, Left: last}
+		at, err := await(func() (record.Offset, error) {
+			read, err := s.Catalog.Records.CountDown(ctx, q.topic.NoWait(), &countdown)
+			q.by.Rates.ChargeRead(q.by.Principal, read)
+			return countdown.Offset, err
+		})
+		if err != nil {
+			return nil, err
+		}
+		resp.AtLast = new(uint64(max(at, lowest)))
 	}
 	if unixNano != nil {
 		at, err := await(func() (record.Offset, error) { return s.Catalog.Records.OffsetAt(q.topic.NoWait(), *unixNano) })

@@ -16,6 +16,7 @@ import (
 	"github.com/logd-io/logd/internal/node/server/call"
 	"github.com/logd-io/logd/internal/node/server/progress"
 	"github.com/logd-io/logd/internal/replica"
+	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/replica/store/pack"
 	"github.com/logd-io/logd/internal/wire/record"
@@ -29,6 +30,7 @@ type Replica interface {
 	View() replica.View
 	Changes() <-chan struct{}
 	ReadIndex(ctx context.Context) (record.Position, error)
+	ReadState(read func(*machine.Machine)) bool
 }
 
 // Service serves reads from this node's copy of the log.
@@ -264,7 +266,7 @@ func (q *readCall) awaitRecord(ctx context.Context, timeout time.Duration, leade
 	}
 	// A follower may only have yet to learn that the transaction has ended, so a proxy asks the leader next.
 	if off < q.topic.Next && (knowsEnd || !q.isProxy) {
-		return apierr.NotRead{Why: (&catalog.OpenError{Topic: q.name, Offset: q.topic.ReadEnd()}).Error() + "; retry, or read with a stream, which waits"}
+		return q.s.refuseOpen(&catalog.OpenError{Topic: q.name, Offset: q.topic.ReadEnd()})
 	}
 	return q.s.Progress.BehindError() // the topic has grown up to this offset, but has no record there yet
 }

@@ -46,6 +46,8 @@ type wholeStream struct {
 	restarts    int                   // see maxRestarts
 	hasCaughtUp bool                  // this node has caught up with the leader since the last page
 	stuckSince  time.Time             // when the reads began to wait for this node; zero: they do not
+	heldAt      catalog.OpenError     // the last open record that the range has waited for
+	heldSince   time.Time             // when that wait began
 }
 
 // run returns nil at the end of a range that has one. Otherwise it returns the error for the caller.
@@ -64,7 +66,10 @@ func (w *wholeStream) run(ctx context.Context) error {
 	for ctx.Err() == nil {
 		changed := w.reader.Changed()
 		isAtEnd, err := w.sendPage(ctx)
+		open, isHeld := errors.AsType[*catalog.OpenError](err)
 		switch {
+		case isHeld:
+			err = w.awaitTransaction(ctx, open, changed)
 		case err != nil:
 			err = w.awaitRemedy(ctx, err)
 		case isAtEnd && w.hasEnd():
@@ -79,7 +84,7 @@ func (w *wholeStream) run(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
-func (w *wholeStream) hasEnd() bool { return w.query.Backward || w.query.Until != nil }
+func (w *wholeStream) hasEnd() bool { return w.query.Until != nil }
 
 func (w *wholeStream) newReader() (err error) {
 	w.reader, err = w.s.Catalog.Records.NewReader(w.query)
@@ -205,11 +210,30 @@ func (w *wholeStream) stopBefore(ctx context.Context, page []catalog.PartitionBa
 	return cmp.Or(w.newReader(), err)
 }
 
+// awaitTransaction waits until the topic changes, since an open record keeps the range from its end. It returns NOT_READ once
+// the same record has done so for openWait.
+func (w *wholeStream) awaitTransaction(ctx context.Context, open *catalog.OpenError, changed <-chan struct{}) error {
+	if *open != w.heldAt {
+		w.heldAt = *open
+		w.heldSince = time.Now()
+	}
+	left := openWait - time.Since(w.heldSince)
+	if left <= 0 {
+		return w.s.refuseOpen(open)
+	}
+	bounded, cancel := context.WithTimeout(ctx, left)
+	defer cancel()
+	w.pause(bounded, changed)
+	return w.out.sendHeartbeat(ctx)
+}
+
 // awaitRemedy returns nil once another read may succeed after err. Otherwise it returns the error that ends the stream.
 func (w *wholeStream) awaitRemedy(ctx context.Context, err error) error {
 	outside, isOutside := errors.AsType[*commitlog.OutOfRangeError](err)
 	isUnanchored := w.partitions == 0 && w.query.Bookmark == "" && w.query.Offset == 0 && w.query.Clean == nil
 	switch {
+	case errors.Is(err, catalog.ErrUnfinished):
+		return w.out.sendHeartbeat(ctx)
 	case pack.IsPending(err):
 		bounded, cancel := context.WithTimeout(ctx, defaultHeartbeat) // without a request in flight, Done is nil
 		defer cancel()

@@ -1,6 +1,7 @@
 package read
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math"
@@ -119,6 +120,7 @@ func (s *Service) wholeQuery(q *readCall, all *logv1.TopicRange) catalog.Query {
 	}
 	if query.Backward {
 		query.Position = math.MaxUint64
+		query.Until = cmp.Or(query.Until, &catalog.Point{Last: new(uint64)})
 	}
 	return query
 }

@@ -17,12 +17,12 @@ import (
 // GetOffsets handles Log.GetOffsets. It sets *servedBy to the id of the node that was asked last.
 func (svc *Service) GetOffsets(ctx context.Context, req *logv1.GetOffsetsRequest, servedBy *string) (any, error) {
 	got, err := awaitBucket(ctx, func() (*logv1.TopicOffsetsResponse, error) {
-		return svc.getOffsets(ctx, svc.listenerTopic(), req.Time, servedBy)
+		return svc.getOffsets(ctx, svc.listenerTopic(), req.Time, req.GetLast(), servedBy)
 	})
 	if err != nil {
 		return nil, err
 	}
-	return &logv1.GetOffsetsResponse{Lowest: got.GetLowest(), Next: got.GetNext(), AtTime: got.AtTime}, nil
+	return apiconf.LogOffsets(got), nil
 }
 
 // TopicOffsets handles Topics.GetOffsets, and sets *servedBy as GetOffsets does.
@@ -31,11 +31,13 @@ func (svc *Service) TopicOffsets(ctx context.Context, req *logv1.TopicOffsetsReq
 	if err != nil {
 		return nil, err
 	}
-	return awaitBucket(ctx, func() (*logv1.TopicOffsetsResponse, error) { return svc.getOffsets(ctx, t, req.Time, servedBy) })
+	return awaitBucket(ctx, func() (*logv1.TopicOffsetsResponse, error) {
+		return svc.getOffsets(ctx, t, req.Time, req.GetLast(), servedBy)
+	})
 }
 
-// getOffsets returns the offsets of t for a client. If a time is given, the response includes the offset at that time.
-func (svc *Service) getOffsets(ctx context.Context, t topic, unixNano *int64, servedBy *string) (*logv1.TopicOffsetsResponse, error) {
+// getOffsets returns the offsets of t for a client. unixNano and last are as in the request.
+func (svc *Service) getOffsets(ctx context.Context, t topic, unixNano *int64, last uint64, servedBy *string) (*logv1.TopicOffsetsResponse, error) {
 	ctx, cancel := svc.relay.Bounded(ctx)
 	defer cancel()
 	principal, err := svc.relay.Principal(ctx)
@@ -48,7 +50,7 @@ func (svc *Service) getOffsets(ctx context.Context, t topic, unixNano *int64, se
 	}
 	r := svc.reader(t, routingKey(ctx))
 	r.servedBy = servedBy
-	got, next, err := r.offsets(relay.ForPrincipal(ctx, principal), position, unixNano)
+	got, next, err := r.offsets(relay.ForPrincipal(ctx, principal), position, unixNano, last)
 	switch {
 	case err == nil:
 		s.Confirm(next, named, position)
@@ -70,7 +72,7 @@ func (svc *Service) Extent(ctx context.Context, principal string, position recor
 	ctx, cancel := svc.relay.Bounded(ctx)
 	defer cancel()
 	t := svc.listenerTopic()
-	got, _, err := svc.reader(t, "").offsets(relay.ForPrincipal(ctx, principal), position, nil)
+	got, _, err := svc.reader(t, "").offsets(relay.ForPrincipal(ctx, principal), position, nil, 0)
 	if t.isEmptyLog(err) {
 		return new(logv1.TopicOffsetsResponse), nil
 	}
@@ -79,9 +81,9 @@ func (svc *Service) Extent(ctx context.Context, principal string, position recor
 
 // offsets returns the offsets of r's topic, and the position of the node that reported them. It asks the leader. While
 // there is none, it asks a follower that has reached position.
-func (r *reader) offsets(ctx context.Context, position record.Position, unixNano *int64) (*logv1.TopicOffsetsResponse, record.Position, error) {
+func (r *reader) offsets(ctx context.Context, position record.Position, unixNano *int64, last uint64) (*logv1.TopicOffsetsResponse, record.Position, error) {
 	r.leaderOnly = r.table.Leader != nil
-	req := &nodev1.OffsetsRequest{Topic: r.topic.String(), Time: unixNano}
+	req := &nodev1.OffsetsRequest{Topic: r.topic.String(), Time: unixNano, Last: last}
 	var got nodev1.OffsetsResponse
 	err := r.tryNodes(ctx, func(ctx context.Context, up route.Upstream, isLeader bool) error {
 		r.leaderOnly = false // if this node fails, a follower may know enough
@@ -103,7 +105,9 @@ func (r *reader) offsets(ctx context.Context, position record.Position, unixNano
 	if err != nil {
 		return nil, 0, err
 	}
-	resp := &logv1.TopicOffsetsResponse{Lowest: got.GetLowest(), Next: got.GetNext(), AtTime: got.AtTime, TopicId: got.GetTopicId(), Stable: got.Stable}
-	resp.Gaps = apiconf.GapRanges(record.GapsOf(got.GetGaps()))
+	resp := &logv1.TopicOffsetsResponse{
+		Lowest: got.GetLowest(), Next: got.GetNext(), AtTime: got.AtTime, AtLast: got.AtLast, TopicId: got.GetTopicId(),
+		Stable: got.Stable, RangeEnd: got.RangeEnd, StableCause: got.GetStableCause(), Gaps: apiconf.GapRanges(record.GapsOf(got.GetGaps())),
+	}
 	return resp, record.Position(got.GetVisible()), nil
 }

@@ -106,7 +106,7 @@ func (svc *Service) resolveTopicID(ctx context.Context, t *tail, key *hubKey) er
 func (svc *Service) lookUpTopicID(ctx context.Context, t *tail, key *hubKey) (retry bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, svc.relay.HoldTimeout)
 	defer cancel()
-	found, _, err := svc.reader(key.topic, key.routing).offsets(relay.ForPrincipal(ctx, key.principal), t.startPosition, nil)
+	found, _, err := svc.reader(key.topic, key.routing).offsets(relay.ForPrincipal(ctx, key.principal), t.startPosition, nil, 0)
 	switch {
 	case err == nil:
 		key.topic = topic{name: key.topic.name, id: found.GetTopicId()}

@@ -80,6 +80,12 @@ func resumesAlike(a, b scan.Span) bool {
 
 // streamList sends each record as it arrives, so the list can have any length.
 func (h recordHandler) streamList(ctx context.Context, x *exchange, s *scan.Scan, sel selection) (err error) {
+	// After the headers, a failure could not name the transaction. A shorter page of a topic with holes is not streamed.
+	if sel.n >= s.Rest().Len() {
+		if err := s.AwaitAll(ctx); err != nil {
+			return err
+		}
+	}
 	var w io.Writer // nil until the headers are written
 	var z *gzip.Writer
 	var announced scan.Span

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/logd-io/logd/internal/base/limits/membudget"
+	"github.com/logd-io/logd/internal/base/syntax"
 	"github.com/logd-io/logd/internal/clients/scan"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
@@ -39,9 +40,9 @@ func (recordHandler) listKey(ctx context.Context, x *exchange, sel selection, of
 // partitionSource waits for a rate limit. Otherwise a topic with more partitions than its burst could never be listed.
 type partitionSource struct{ topicSource }
 
-func (p partitionSource) Offsets(ctx context.Context, unixNano *int64) (resp *logv1.TopicOffsetsResponse, _ error) {
+func (p partitionSource) Offsets(ctx context.Context, at *syntax.Start) (resp *logv1.TopicOffsetsResponse, _ error) {
 	err := p.x.backend.step(ctx, func() (err error) {
-		resp, err = p.topicSource.Offsets(ctx, unixNano)
+		resp, err = p.topicSource.Offsets(ctx, at)
 		return err
 	})
 	return resp, err

@@ -11,8 +11,10 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/emptypb"
 
+	"github.com/logd-io/logd/internal/base/syntax"
 	"github.com/logd-io/logd/internal/clients/scan"
 	"github.com/logd-io/logd/internal/proxy/protocols/inproc"
+	"github.com/logd-io/logd/internal/wire/apiconf"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -21,9 +23,9 @@ import (
 // topicSource is the scan.Source and scan.Index of a request's topic.
 type topicSource struct{ x *exchange }
 
-func (t topicSource) Offsets(ctx context.Context, unixNano *int64) (*logv1.TopicOffsetsResponse, error) {
+func (t topicSource) Offsets(ctx context.Context, at *syntax.Start) (*logv1.TopicOffsetsResponse, error) {
 	resp := new(logv1.TopicOffsetsResponse)
-	return resp, t.x.backend.call(ctx, logv1.Topics_GetOffsets_FullMethodName, &logv1.TopicOffsetsRequest{Topic: t.x.topic, Time: unixNano}, resp)
+	return resp, t.x.backend.call(ctx, logv1.Topics_GetOffsets_FullMethodName, apiconf.OffsetsRequest(t.x.topic, at), resp)
 }
 
 func (t topicSource) Probe(ctx context.Context, topicID, offset uint64) error {

@@ -99,8 +99,9 @@ func (h topicHandler) get(ctx context.Context, x *exchange) error {
 	offsets := offsetsJSON{x.topic, resp.GetTopicId(), record.Offset(resp.GetLowest()), record.Offset(resp.GetNext())}
 	return x.respond(http.StatusOK, struct {
 		offsetsJSON
-		Undecided uint64 `json:"undecided,omitempty"`
-	}{offsets, resp.GetNext() - scan.ReadableEnd(resp)})
+		Undecided uint64  `json:"undecided,omitempty"`
+		RangeEnd  *uint64 `json:"range_end,omitempty"`
+	}{offsets, resp.GetNext() - scan.ReadableEnd(resp), resp.RangeEnd})
 }
 
 // getSums describes a topic with several partitions by the sums of their offsets, as the list of topics does.

@@ -44,7 +44,7 @@ type Query struct {
 	Offsets map[int]record.Offset
 
 	// From and Until narrow the range at its older and its newer end. They exclude Offsets. With Until, a forward reader
-	// does not follow the topic.
+	// does not follow the topic. Such a range has all plain and committed records that precede its end when it begins.
 	From  Point
 	Until *Point
 	// Offset, if not 0, continues a forward reader of partition 0 from before the topic grew. So all records of the other
@@ -103,6 +103,7 @@ type Reader struct {
 	partitions map[int]*readPartition
 	logEnd     record.Position // the moment of the last lookup
 	stableEnd  record.Position // the reader stops there for now: at logEnd, or before at an open record of any partition
+	firstOpen  *OpenError      // that record, if there is one
 	view       *View           // from before the oldest batch in the pool was read
 
 	span     readerSpan
@@ -178,10 +179,11 @@ func (r *Reader) TopicID() uint64 { return r.topicID }
 func (r *Reader) LogEnd() record.Position { return r.logEnd }
 
 // Read returns the next batches: at least one, and otherwise at most maxBytes. A page may be short, as where the packs end.
-// Read returns none only at the end of the topic or the range, or at an open transaction, and does not wait for more.
+// Read returns none only at the end of the topic or the range, and does not wait for more. A reader with Until gets an *OpenError
+// while an open transaction keeps it from that end. For any other, the topic ends at its first open record.
 // The buffer function may provide the memory, as in Records.Read.
 //
-// Besides the errors above, it returns those of Records.Read, and ErrNotFound once the topic is deleted. After an error, Read
+// Besides the errors above, it returns those of Records.Read, ErrUnfinished, and ErrNotFound once the topic is deleted. After an error, Read
 // may be called again, and skips nothing. It keeps what it has read so far, so with pack.NoWait it gets further each time.
 func (r *Reader) Read(maxBytes int, buffer func(int) []byte) ([]PartitionBatch, error) {
 	return r.ReadWithFrames(maxBytes, NoFrames, buffer)
@@ -237,6 +239,7 @@ func (r *Reader) lookUp() error {
 	}
 	r.logEnd = topics[0].Position
 	r.stableEnd = StablePosition(topics)
+	r.firstOpen = openAt(topics, r.stableEnd)
 	if r.query.Backward && r.position == math.MaxUint64 {
 		r.position = r.stableEnd
 	}
@@ -262,6 +265,16 @@ func (r *Reader) lookUp() error {
 			p.Topic = t
 			p.lowestClean = min(p.lowestClean, t.Keys.Clean)
 			r.merge.move(p.mergedPartition, p.offset, p.head) // it may have new records
+		}
+	}
+	return nil
+}
+
+// openAt returns the first open record of a partition that has it at the position, or nil.
+func openAt(topics []Topic, position record.Position) *OpenError {
+	for i := range topics {
+		if t := &topics[i]; t.StablePosition() == position {
+			return &OpenError{t.Name, t.ReadEnd()}
 		}
 	}
 	return nil
@@ -512,6 +525,11 @@ func (r *Reader) takePage(view *View, fillErr error) ([]PartitionBatch, error) {
 	horizons, err := r.checkNothingMissed()
 	if err != nil {
 		return nil, err
+	}
+	if !hasFinal && !r.query.Backward {
+		if err := r.checkDecided(); err != nil {
+			return nil, err
+		}
 	}
 	page := make([]PartitionBatch, 0, r.merge.pool.Len())
 	for b, ok := r.merge.takeFinal(); ok; b, ok = r.merge.takeFinal() {

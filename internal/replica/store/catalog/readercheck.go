@@ -128,7 +128,7 @@ func (r *Reader) checkResumed(horizonSum uint64) error {
 	highestSum := offsetSum + r.span.slack*uint64(len(r.partitions))
 	vanished := record.Offset(highestSum - min(highestSum, r.resumed.offsetSum))
 	// Compaction makes offsets vanish too, but loses nothing.
-	if vanished > 0 && r.hasFloorPassedBookmark() {
+	if (vanished > 0 || r.span.mayBeginEarlier) && r.hasFloorPassedBookmark() {
 		sums := &commitlog.OutOfRangeError{Offset: r.resumed.offsetSum, Lowest: highestSum}
 		for _, p := range r.partitions {
 			sums.Next += uint64(p.Next)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/logd-io/logd/internal/replica/store/pack"
 	"github.com/logd-io/logd/internal/wire/record"
@@ -15,12 +16,12 @@ import (
 type Point struct {
 	// Time, if set, means the first record that was appended at or after it, in unix ns, or else the topic's end.
 	Time *int64
-	// Last, if set, means so many offsets before the end of each partition.
+	// Last, if set, means so many records before the end of each partition.
 	Last *uint64
 }
 
 // bound is a Point that no longer depends on the moment. It is small enough for a bookmark: in each partition, it lies last
-// offsets before the first record from the position on.
+// records before the first record from the position on.
 type bound struct {
 	position record.Position
 	last     uint64
@@ -36,6 +37,7 @@ type readerSpan struct {
 	// isFromOffset says that the reader begins at firstOffset in partition 0, and at offset 0 in the others. A bookmark needs
 	// only firstOffset, since its sums reveal a loss after offset 0.
 	isFromOffset bool
+	end          *record.Position // the topic's end when the reader began; nil until a point needs it
 
 	starts map[int]record.Offset // the first offset of those partitions that do not begin at the reader's position
 	stops  map[int]record.Offset // where the partitions end, in the direction of reading; nil: with their records
@@ -43,6 +45,8 @@ type readerSpan struct {
 	// slack is how far compaction or retention has raised the offsets at from.position since the bookmark. Each partition
 	// begins that much earlier, since the sum does not tell which one it was. An additional old record is better than a gap.
 	slack uint64
+	// mayBeginEarlier says that compaction may have removed some of the last records since the bookmark, so that older ones count.
+	mayBeginEarlier bool
 }
 
 // boundSearch finds a bound and its offsets. It keeps what it has found, so it gets further each time the bucket responds.
@@ -52,10 +56,14 @@ type boundSearch struct {
 	logEnd    *record.Position
 	positions map[int]record.Position
 	offsets   map[int]record.Offset // at the position
+
+	countdowns map[int]*Countdown // from those offsets
 }
 
 func newBoundSearch(point *Point, known bound) *boundSearch {
-	return &boundSearch{bound: known, point: point, positions: map[int]record.Position{}, offsets: map[int]record.Offset{}}
+	return &boundSearch{
+		bound: known, point: point, positions: map[int]record.Position{}, offsets: map[int]record.Offset{}, countdowns: map[int]*Countdown{},
+	}
 }
 
 func newSpan(q *Query) readerSpan {
@@ -96,23 +104,24 @@ func (s *readerSpan) mark(b readerBookmark) readerBookmark {
 // resolveSpan sets the starts, the stops and the reader's position. After an error it can be repeated.
 func (r *Reader) resolveSpan(topics []Topic) error {
 	s := &r.span
+	if err := r.findPositions(topics); err != nil {
+		return err
+	}
+	// The newest records come first, or decide where the range begins.
+	if needsEnd := r.query.Backward || s.from.last > 0; needsEnd && r.resumed == nil {
+		if err := r.checkDecided(); err != nil {
+			return err
+		}
+	}
 	lows, err := r.resolveFrom(topics)
 	if err != nil {
 		return err
 	}
 	var highs map[int]record.Offset
-	if s.until != nil {
-		if err := s.until.findPosition(r.c, topics); err != nil {
+	if s.until != nil && (!r.query.Backward || s.until.last > 0) {
+		highs, err = s.until.countBack(r.c, topics, s.until.last)
+		if err != nil {
 			return err
-		}
-		// A range ends before an open transaction, so that it can be complete without a wait.
-		s.until.position = min(s.until.position, r.stableEnd)
-		if !r.query.Backward || s.until.last > 0 {
-			highs, err = s.until.findOffsets(r.c, topics)
-			if err != nil {
-				return err
-			}
-			highs = lowered(topics, highs, s.until.last)
 		}
 	}
 	if r.query.Backward {
@@ -141,12 +150,51 @@ func (r *Reader) resolveSpan(topics []Topic) error {
 	return nil
 }
 
+// findPositions fixes both ends of the range. It does so only once, so the reader waits for no transaction that begins later.
+func (r *Reader) findPositions(topics []Topic) error {
+	s := &r.span
+	if s.end == nil && (s.from.point != nil || s.until != nil && s.until.point != nil) {
+		end, err := r.findEnd(topics)
+		if err != nil {
+			return err
+		}
+		s.end = &end
+	}
+	if err := s.from.findPosition(r.c, topics, s.end); err != nil || s.until == nil || s.until.point == nil {
+		return err
+	}
+	if err := s.until.findPosition(r.c, topics, s.end); err != nil {
+		return err
+	}
+	s.until.position = min(s.until.position, *s.end)
+	return nil
+}
+
+// findEnd returns the position that the reader's points take for the topic's end. That is the stable one for a reader that wants
+// new records, since it would otherwise miss those that are committed later.
+func (r *Reader) findEnd(topics []Topic) (record.Position, error) {
+	from := r.span.from.point
+	if beginsAtEnd := from != nil && from.Last != nil && *from.Last == 0; beginsAtEnd || r.span.until == nil {
+		return r.stableEnd, nil
+	}
+	return r.c.Records.rangeEndOfAll(topics)
+}
+
+// checkDecided returns an *OpenError if an open record precedes the end of a range that is not empty.
+func (r *Reader) checkDecided() error {
+	s := &r.span
+	if s.until == nil || s.until.position <= r.stableEnd || s.from.last == 0 && s.from.position >= s.until.position {
+		return nil
+	}
+	if r.firstOpen == nil { // the end is that of a bookmark, and this node has yet to get there
+		return ErrAhead
+	}
+	return r.firstOpen
+}
+
 // resolveFrom returns the lowest offset of the range in each partition, or nil if a position says as much.
 func (r *Reader) resolveFrom(topics []Topic) (map[int]record.Offset, error) {
 	from := r.span.from
-	if err := from.findPosition(r.c, topics); err != nil {
-		return nil, err
-	}
 	if from.last == 0 && (!r.query.Backward || from.position == 0) {
 		return nil, nil
 	}
@@ -160,36 +208,43 @@ func (r *Reader) resolveFrom(topics []Topic) (map[int]record.Offset, error) {
 	}
 	if r.resumed != nil {
 		r.span.slack = sum - min(sum, from.offsetSum)
-		return lowered(topics, offsets, from.last+min(r.span.slack, math.MaxUint64-from.last)), nil
+		r.span.mayBeginEarlier = slices.ContainsFunc(topics, func(t Topic) bool { return r.c.Visibility(&t).IsSparse() })
+		return from.countBack(r.c, topics, from.last+min(r.span.slack, math.MaxUint64-from.last))
 	}
 	from.offsetSum = sum
-	lows := lowered(topics, offsets, from.last)
-	if r.query.Backward {
-		return lows, nil
+	lows, err := from.countBack(r.c, topics, from.last)
+	if err != nil || r.query.Backward {
+		return lows, err
 	}
 	// A partition may have fewer records left. Those were gone before the reader began, so it has not missed them.
 	readable := map[int]record.Offset{}
 	return readable, findInEach(readable, topics, func(t Topic) (record.Offset, error) { return r.c.Records.ReadableFrom(t, lows[partitionOf(t.Name)]) })
 }
 
-// lowered returns the offsets of the partitions, each moved back by so many that lie in no gap.
-func lowered(topics []Topic, offsets map[int]record.Offset, by uint64) map[int]record.Offset {
-	lower := make(map[int]record.Offset, len(offsets))
-	for i := range topics {
-		number := partitionOf(topics[i].Name)
-		if offset, ok := offsets[number]; ok {
-			lower[number] = topics[i].Gaps().Back(offset, by)
-		}
+// countBack returns the offset of each partition that lies so many records before the bound's position.
+func (s *boundSearch) countBack(c *Catalog, topics []Topic, records uint64) (map[int]record.Offset, error) {
+	offsets, err := s.findOffsets(c, topics)
+	if err != nil {
+		return nil, err
 	}
-	return lower
+	budget := countdownBytes
+	counted := make(map[int]record.Offset, len(offsets))
+	return counted, findInEach(counted, topics, func(t Topic) (record.Offset, error) {
+		number := partitionOf(t.Name)
+		if s.countdowns[number] == nil {
+			s.countdowns[number] = &Countdown{Offset: offsets[number], Left: records}
+		}
+		err := c.Records.countWithin(t, s.countdowns[number], &budget)
+		return s.countdowns[number].Offset, err
+	})
 }
 
-// findPosition turns the point into a bound.
-func (s *boundSearch) findPosition(c *Catalog, topics []Topic) error {
+// findPosition turns the point into a bound. end is as in readerSpan.
+func (s *boundSearch) findPosition(c *Catalog, topics []Topic, end *record.Position) error {
 	switch {
 	case s.point == nil:
 	case s.point.Last != nil:
-		s.bound = bound{position: StablePosition(topics), last: *s.point.Last}
+		s.bound = bound{position: *end, last: *s.point.Last}
 	case s.point.Time != nil:
 		// The search may take several calls. A partition that it has finished may get records meanwhile, which lie after this end.
 		s.logEnd = cmp.Or(s.logEnd, new(topics[0].Position))

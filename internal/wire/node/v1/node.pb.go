@@ -2427,8 +2427,10 @@ type OffsetsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Time  *int64                 `protobuf:"varint,1,opt,name=time,proto3,oneof" json:"time,omitempty"`
 	// Only for Offsets, where the proxies of protocol 5 set it. Any other is too old.
-	Positions     bool   `protobuf:"varint,2,opt,name=positions,proto3" json:"positions,omitempty"`
-	Topic         string `protobuf:"bytes,3,opt,name=topic,proto3" json:"topic,omitempty"`
+	Positions bool   `protobuf:"varint,2,opt,name=positions,proto3" json:"positions,omitempty"`
+	Topic     string `protobuf:"bytes,3,opt,name=topic,proto3" json:"topic,omitempty"`
+	// As in log.v1.TopicOffsetsRequest.
+	Last          uint64 `protobuf:"varint,4,opt,name=last,proto3" json:"last,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2484,6 +2486,13 @@ func (x *OffsetsRequest) GetTopic() string {
 	return ""
 }
 
+func (x *OffsetsRequest) GetLast() uint64 {
+	if x != nil {
+		return x.Last
+	}
+	return 0
+}
+
 type OffsetsResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Lowest  uint64                 `protobuf:"varint,1,opt,name=lowest,proto3" json:"lowest,omitempty"`
@@ -2492,8 +2501,11 @@ type OffsetsResponse struct {
 	// The offset that the topic's next record gets.
 	Next    *uint64 `protobuf:"varint,4,opt,name=next,proto3,oneof" json:"next,omitempty"`
 	TopicId uint64  `protobuf:"varint,5,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
-	// As in log.v1.TopicOffsetsResponse.
-	Stable *uint64 `protobuf:"varint,6,opt,name=stable,proto3,oneof" json:"stable,omitempty"`
+	// These four are as in log.v1.TopicOffsetsResponse.
+	Stable      *uint64 `protobuf:"varint,6,opt,name=stable,proto3,oneof" json:"stable,omitempty"`
+	RangeEnd    *uint64 `protobuf:"varint,7,opt,name=range_end,json=rangeEnd,proto3,oneof" json:"range_end,omitempty"`
+	StableCause string  `protobuf:"bytes,8,opt,name=stable_cause,json=stableCause,proto3" json:"stable_cause,omitempty"`
+	AtLast      *uint64 `protobuf:"varint,9,opt,name=at_last,json=atLast,proto3,oneof" json:"at_last,omitempty"`
 	// As in log.v1.TopicOffsetsResponse: the first and the next offset of each gap.
 	Gaps          []uint64 `protobuf:"varint,10,rep,packed,name=gaps,proto3" json:"gaps,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2568,6 +2580,27 @@ func (x *OffsetsResponse) GetTopicId() uint64 {
 func (x *OffsetsResponse) GetStable() uint64 {
 	if x != nil && x.Stable != nil {
 		return *x.Stable
+	}
+	return 0
+}
+
+func (x *OffsetsResponse) GetRangeEnd() uint64 {
+	if x != nil && x.RangeEnd != nil {
+		return *x.RangeEnd
+	}
+	return 0
+}
+
+func (x *OffsetsResponse) GetStableCause() string {
+	if x != nil {
+		return x.StableCause
+	}
+	return ""
+}
+
+func (x *OffsetsResponse) GetAtLast() uint64 {
+	if x != nil && x.AtLast != nil {
+		return *x.AtLast
 	}
 	return 0
 }
@@ -5508,25 +5541,33 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\ffirst_offset\x18\x02 \x01(\x04R\vfirstOffset\x12\x14\n" +
 	"\x05count\x18\x03 \x01(\rR\x05count\x12\x18\n" +
 	"\arecords\x18\x04 \x01(\fR\arecords\x12\x1c\n" +
-	"\ttimestamp\x18\x05 \x01(\x03R\ttimestamp\"f\n" +
+	"\ttimestamp\x18\x05 \x01(\x03R\ttimestamp\"z\n" +
 	"\x0eOffsetsRequest\x12\x17\n" +
 	"\x04time\x18\x01 \x01(\x03H\x00R\x04time\x88\x01\x01\x12\x1c\n" +
 	"\tpositions\x18\x02 \x01(\bR\tpositions\x12\x14\n" +
-	"\x05topic\x18\x03 \x01(\tR\x05topicB\a\n" +
-	"\x05_time\"\xe6\x01\n" +
+	"\x05topic\x18\x03 \x01(\tR\x05topic\x12\x12\n" +
+	"\x04last\x18\x04 \x01(\x04R\x04lastB\a\n" +
+	"\x05_time\"\xe3\x02\n" +
 	"\x0fOffsetsResponse\x12\x16\n" +
 	"\x06lowest\x18\x01 \x01(\x04R\x06lowest\x12\x18\n" +
 	"\avisible\x18\x02 \x01(\x04R\avisible\x12\x1c\n" +
 	"\aat_time\x18\x03 \x01(\x04H\x00R\x06atTime\x88\x01\x01\x12\x17\n" +
 	"\x04next\x18\x04 \x01(\x04H\x01R\x04next\x88\x01\x01\x12\x19\n" +
 	"\btopic_id\x18\x05 \x01(\x04R\atopicId\x12\x1b\n" +
-	"\x06stable\x18\x06 \x01(\x04H\x02R\x06stable\x88\x01\x01\x12\x12\n" +
+	"\x06stable\x18\x06 \x01(\x04H\x02R\x06stable\x88\x01\x01\x12 \n" +
+	"\trange_end\x18\a \x01(\x04H\x03R\brangeEnd\x88\x01\x01\x12!\n" +
+	"\fstable_cause\x18\b \x01(\tR\vstableCause\x12\x1c\n" +
+	"\aat_last\x18\t \x01(\x04H\x04R\x06atLast\x88\x01\x01\x12\x12\n" +
 	"\x04gaps\x18\n" +
 	" \x03(\x04R\x04gapsB\n" +
 	"\n" +
 	"\b_at_timeB\a\n" +
 	"\x05_nextB\t\n" +
-	"\a_stable\"\x97\x01\n" +
+	"\a_stableB\f\n" +
+	"\n" +
+	"_range_endB\n" +
+	"\n" +
+	"\b_at_last\"\x97\x01\n" +
 	"\x13WatchClusterRequest\x12!\n" +
 	"\fheartbeat_ms\x18\x01 \x01(\rR\vheartbeatMs\x12!\n" +
 	"\foffsets_step\x18\x02 \x01(\x04R\voffsetsStep\x12\x1c\n" +

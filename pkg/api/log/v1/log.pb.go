@@ -479,6 +479,7 @@ type TopicRange struct {
 	// The older end of the range, in either order.
 	From *TopicPoint `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"`
 	// The newer end, exclusive. Without it, a stream that reads oldest first waits for new records.
+	// A range waits five seconds for an open Kafka transaction that precedes any of its records, and then gets NOT_READ.
 	Until *TopicPoint `protobuf:"bytes,3,opt,name=until,proto3" json:"until,omitempty"`
 	// Read backwards, from until or from the topic's current end.
 	NewestFirst   bool `protobuf:"varint,4,opt,name=newest_first,json=newestFirst,proto3" json:"newest_first,omitempty"`
@@ -550,7 +551,7 @@ type TopicPoint struct {
 	// The first record that was appended at or after this time in Unix nanoseconds, or else the
 	// topic's current end.
 	Time *int64 `protobuf:"varint,1,opt,name=time,proto3,oneof" json:"time,omitempty"`
-	// So many offsets before the current end of each partition.
+	// So many records before the current end of each partition. Holes do not count.
 	Last          *uint64 `protobuf:"varint,2,opt,name=last,proto3,oneof" json:"last,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1024,7 +1025,9 @@ func (x *Server) GetIsLeader() bool {
 type GetOffsetsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Unix nanoseconds. If set, the response includes at_time.
-	Time          *int64 `protobuf:"varint,1,opt,name=time,proto3,oneof" json:"time,omitempty"`
+	Time *int64 `protobuf:"varint,1,opt,name=time,proto3,oneof" json:"time,omitempty"`
+	// As in TopicOffsetsRequest.
+	Last          uint64 `protobuf:"varint,3,opt,name=last,proto3" json:"last,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1066,6 +1069,13 @@ func (x *GetOffsetsRequest) GetTime() int64 {
 	return 0
 }
 
+func (x *GetOffsetsRequest) GetLast() uint64 {
+	if x != nil {
+		return x.Last
+	}
+	return 0
+}
+
 type GetOffsetsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The first offset that can be read.
@@ -1074,7 +1084,12 @@ type GetOffsetsResponse struct {
 	Next uint64 `protobuf:"varint,2,opt,name=next,proto3" json:"next,omitempty"`
 	// The first offset whose batch was appended at or after the requested time. It equals
 	// next if there is no such batch.
-	AtTime        *uint64 `protobuf:"varint,3,opt,name=at_time,json=atTime,proto3,oneof" json:"at_time,omitempty"`
+	AtTime *uint64 `protobuf:"varint,3,opt,name=at_time,json=atTime,proto3,oneof" json:"at_time,omitempty"`
+	// These four are as in TopicOffsetsResponse.
+	Stable        *uint64 `protobuf:"varint,6,opt,name=stable,proto3,oneof" json:"stable,omitempty"`
+	RangeEnd      *uint64 `protobuf:"varint,7,opt,name=range_end,json=rangeEnd,proto3,oneof" json:"range_end,omitempty"`
+	StableCause   string  `protobuf:"bytes,8,opt,name=stable_cause,json=stableCause,proto3" json:"stable_cause,omitempty"`
+	AtLast        *uint64 `protobuf:"varint,9,opt,name=at_last,json=atLast,proto3,oneof" json:"at_last,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1126,6 +1141,34 @@ func (x *GetOffsetsResponse) GetNext() uint64 {
 func (x *GetOffsetsResponse) GetAtTime() uint64 {
 	if x != nil && x.AtTime != nil {
 		return *x.AtTime
+	}
+	return 0
+}
+
+func (x *GetOffsetsResponse) GetStable() uint64 {
+	if x != nil && x.Stable != nil {
+		return *x.Stable
+	}
+	return 0
+}
+
+func (x *GetOffsetsResponse) GetRangeEnd() uint64 {
+	if x != nil && x.RangeEnd != nil {
+		return *x.RangeEnd
+	}
+	return 0
+}
+
+func (x *GetOffsetsResponse) GetStableCause() string {
+	if x != nil {
+		return x.StableCause
+	}
+	return ""
+}
+
+func (x *GetOffsetsResponse) GetAtLast() uint64 {
+	if x != nil && x.AtLast != nil {
+		return *x.AtLast
 	}
 	return 0
 }
@@ -1301,16 +1344,26 @@ const file_log_v1_log_proto_rawDesc = "" +
 	"\x06Server\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x19\n" +
 	"\brpc_addr\x18\x02 \x01(\tR\arpcAddr\x12\x1b\n" +
-	"\tis_leader\x18\x03 \x01(\bR\bisLeader\"5\n" +
+	"\tis_leader\x18\x03 \x01(\bR\bisLeader\"I\n" +
 	"\x11GetOffsetsRequest\x12\x17\n" +
-	"\x04time\x18\x01 \x01(\x03H\x00R\x04time\x88\x01\x01B\a\n" +
-	"\x05_time\"j\n" +
+	"\x04time\x18\x01 \x01(\x03H\x00R\x04time\x88\x01\x01\x12\x12\n" +
+	"\x04last\x18\x03 \x01(\x04R\x04lastB\a\n" +
+	"\x05_time\"\x8f\x02\n" +
 	"\x12GetOffsetsResponse\x12\x16\n" +
 	"\x06lowest\x18\x01 \x01(\x04R\x06lowest\x12\x12\n" +
 	"\x04next\x18\x02 \x01(\x04R\x04next\x12\x1c\n" +
-	"\aat_time\x18\x03 \x01(\x04H\x00R\x06atTime\x88\x01\x01B\n" +
+	"\aat_time\x18\x03 \x01(\x04H\x00R\x06atTime\x88\x01\x01\x12\x1b\n" +
+	"\x06stable\x18\x06 \x01(\x04H\x01R\x06stable\x88\x01\x01\x12 \n" +
+	"\trange_end\x18\a \x01(\x04H\x02R\brangeEnd\x88\x01\x01\x12!\n" +
+	"\fstable_cause\x18\b \x01(\tR\vstableCause\x12\x1c\n" +
+	"\aat_last\x18\t \x01(\x04H\x03R\x06atLast\x88\x01\x01B\n" +
 	"\n" +
-	"\b_at_time\"o\n" +
+	"\b_at_timeB\t\n" +
+	"\a_stableB\f\n" +
+	"\n" +
+	"_range_endB\n" +
+	"\n" +
+	"\b_at_last\"o\n" +
 	"\tPlacement\x12\x12\n" +
 	"\x04part\x18\x01 \x01(\rR\x04part\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x16\n" +

@@ -596,8 +596,10 @@ func (x *TopicConsumeRequest) GetWithLargeBatches() bool {
 type TopicOffsetsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Unix nanoseconds. If set, the response includes at_time.
-	Time          *int64 `protobuf:"varint,1,opt,name=time,proto3,oneof" json:"time,omitempty"`
-	Topic         string `protobuf:"bytes,2,opt,name=topic,proto3" json:"topic,omitempty"`
+	Time  *int64 `protobuf:"varint,1,opt,name=time,proto3,oneof" json:"time,omitempty"`
+	Topic string `protobuf:"bytes,2,opt,name=topic,proto3" json:"topic,omitempty"`
+	// A number of records. If it is not 0, the response includes at_last.
+	Last          uint64 `protobuf:"varint,3,opt,name=last,proto3" json:"last,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -646,6 +648,13 @@ func (x *TopicOffsetsRequest) GetTopic() string {
 	return ""
 }
 
+func (x *TopicOffsetsRequest) GetLast() uint64 {
+	if x != nil {
+		return x.Last
+	}
+	return 0
+}
+
 type TopicOffsetsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The first offset that can be read.
@@ -661,8 +670,16 @@ type TopicOffsetsResponse struct {
 	// so that a wrong local clock deletes nothing.
 	Now int64 `protobuf:"varint,5,opt,name=now,proto3" json:"now,omitempty"`
 	// It is set while a Kafka transaction has open records here, to the offset of the first. Readers wait there, so use it in
-	// place of next for the end of a range, and for a start at the end.
+	// place of next for a start at the end.
 	Stable *uint64 `protobuf:"varint,6,opt,name=stable,proto3,oneof" json:"stable,omitempty"`
+	// With stable: use it in place of next for the end of a range. It follows the last plain or committed record, and equals
+	// stable if only open and aborted ones come after that.
+	RangeEnd *uint64 `protobuf:"varint,7,opt,name=range_end,json=rangeEnd,proto3,oneof" json:"range_end,omitempty"`
+	// With stable: a sentence for people, which names the transaction.
+	StableCause string `protobuf:"bytes,8,opt,name=stable_cause,json=stableCause,proto3" json:"stable_cause,omitempty"`
+	// The offset of the first of the last records that the request has asked for, or lowest if there are fewer. Holes and open
+	// records do not count.
+	AtLast *uint64 `protobuf:"varint,9,opt,name=at_last,json=atLast,proto3,oneof" json:"at_last,omitempty"`
 	// The ranges from lowest on that the partition has left out, since a restore or a failover may have lost their records.
 	Gaps          []*OffsetRange `protobuf:"bytes,10,rep,name=gaps,proto3" json:"gaps,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -737,6 +754,27 @@ func (x *TopicOffsetsResponse) GetNow() int64 {
 func (x *TopicOffsetsResponse) GetStable() uint64 {
 	if x != nil && x.Stable != nil {
 		return *x.Stable
+	}
+	return 0
+}
+
+func (x *TopicOffsetsResponse) GetRangeEnd() uint64 {
+	if x != nil && x.RangeEnd != nil {
+		return *x.RangeEnd
+	}
+	return 0
+}
+
+func (x *TopicOffsetsResponse) GetStableCause() string {
+	if x != nil {
+		return x.StableCause
+	}
+	return ""
+}
+
+func (x *TopicOffsetsResponse) GetAtLast() uint64 {
+	if x != nil && x.AtLast != nil {
+		return *x.AtLast
 	}
 	return 0
 }
@@ -2514,23 +2552,31 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"\x0eall_partitions\x18\x0f \x01(\v2\x12.log.v1.TopicRangeR\rallPartitions\x12'\n" +
 	"\x0fwith_compressed\x18\x10 \x01(\bR\x0ewithCompressed\x12,\n" +
 	"\x12with_large_batches\x18\x11 \x01(\bR\x10withLargeBatchesB\x0f\n" +
-	"\r_clean_offset\"M\n" +
+	"\r_clean_offset\"a\n" +
 	"\x13TopicOffsetsRequest\x12\x17\n" +
 	"\x04time\x18\x01 \x01(\x03H\x00R\x04time\x88\x01\x01\x12\x14\n" +
-	"\x05topic\x18\x02 \x01(\tR\x05topicB\a\n" +
-	"\x05_time\"\xea\x01\n" +
+	"\x05topic\x18\x02 \x01(\tR\x05topic\x12\x12\n" +
+	"\x04last\x18\x03 \x01(\x04R\x04lastB\a\n" +
+	"\x05_time\"\xe7\x02\n" +
 	"\x14TopicOffsetsResponse\x12\x16\n" +
 	"\x06lowest\x18\x01 \x01(\x04R\x06lowest\x12\x12\n" +
 	"\x04next\x18\x02 \x01(\x04R\x04next\x12\x1c\n" +
 	"\aat_time\x18\x03 \x01(\x04H\x00R\x06atTime\x88\x01\x01\x12\x19\n" +
 	"\btopic_id\x18\x04 \x01(\x04R\atopicId\x12\x10\n" +
 	"\x03now\x18\x05 \x01(\x03R\x03now\x12\x1b\n" +
-	"\x06stable\x18\x06 \x01(\x04H\x01R\x06stable\x88\x01\x01\x12'\n" +
+	"\x06stable\x18\x06 \x01(\x04H\x01R\x06stable\x88\x01\x01\x12 \n" +
+	"\trange_end\x18\a \x01(\x04H\x02R\brangeEnd\x88\x01\x01\x12!\n" +
+	"\fstable_cause\x18\b \x01(\tR\vstableCause\x12\x1c\n" +
+	"\aat_last\x18\t \x01(\x04H\x03R\x06atLast\x88\x01\x01\x12'\n" +
 	"\x04gaps\x18\n" +
 	" \x03(\v2\x13.log.v1.OffsetRangeR\x04gapsB\n" +
 	"\n" +
 	"\b_at_timeB\t\n" +
-	"\a_stable\"\xee\a\n" +
+	"\a_stableB\f\n" +
+	"\n" +
+	"_range_endB\n" +
+	"\n" +
+	"\b_at_last\"\xee\a\n" +
 	"\x05Topic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x16\n" +

@@ -51,13 +51,17 @@ export function historyView(view) {
   ] : state('This address names no key')];
 }
 
-// readablePart ends a topic's offsets at the first open record of a transaction. A list that went further would wait.
-const readablePart = (topic) => ({...topic, next_offset: topic.next_offset - (topic.undecided ?? 0)});
+// readablePart sets the end of a topic's offsets while a transaction is open. Following stops at the first open record. A page, a
+// search and a download have every acknowledged record, or fail and name the transaction.
+function readablePart(topic, isFollowing) {
+  const stable = topic.next_offset - (topic.undecided ?? 0);
+  return {...topic, next_offset: isFollowing ? stable : topic.range_end ?? stable};
+}
 
 // read shows one partition's records until the API says that the topic has several.
 function read(view) {
   const {topic, query} = view, region = h('div.stack'), single = new AbortController();
-  const offsets = (signal) => offsetsOf(topic, signal).then(readablePart).catch((error) => {
+  const offsets = (signal) => offsetsOf(topic, signal).then((got) => readablePart(got, query.follow)).catch((error) => {
     const needsOne = query.from || query.until;
     if (error.reason === 'PARTITIONED' && !needsOne) {
       const partitions = Number(error.metadata.partitions);

@@ -1,0 +1,26 @@
+package manifest
+
+import "github.com/logd-io/logd/internal/wire/record"
+
+// LastHidden returns the last range of open or aborted records that begins before an offset. It is empty if there is none.
+func (v Visibility) LastHidden(before record.Offset) (last Range) {
+	if before == 0 {
+		return last
+	}
+	from := Range{From: before - 1}
+	if open := v.partition.Open.set; open != nil {
+		open.tree.DescendLessOrEqual(OpenRange{Range: from}, func(r OpenRange) bool {
+			last = r.Range
+			return false
+		})
+	}
+	if v.aborted.tree != nil {
+		v.aborted.tree.DescendLessOrEqual(AbortedRange{Topic: v.partition.ID, Range: from}, func(r AbortedRange) bool {
+			if r.Topic == v.partition.ID && r.To > last.To {
+				last = r.Range
+			}
+			return false
+		})
+	}
+	return last
+}
