@@ -72,6 +72,26 @@ func (w *world) checkTransactions(t *testing.T, c client) {
 	c.requireReads(t, w.sidecars[0], records)
 }
 
+// checkProducerGoesOn ends three transactions as their timeout would. The producer aborts each, and commits the next.
+func (w *world) checkProducerGoesOn(t *testing.T, c client) {
+	w.createTopic(t, 1)
+	producer := c.start(t, "transact", w.sidecars[0])
+	var want []string
+	for i, steps := range []struct{ before, after []string }{
+		{[]string{"begin", "send expired"}, []string{"fail late", "abort"}},
+		{[]string{"begin", "send expired"}, []string{"abort"}},
+		{[]string{"begin", "offset 0"}, []string{"fail late", "abort"}}, // this send must first enrol its partition
+	} {
+		producer.do(steps.before...)
+		run(t, "", filepath.Join(*bin, "logd"), "transaction", "abort", "-address", w.Proxy[0].Addr, topic(t))
+		producer.do(steps.after...)
+		want = append(want, fmt.Sprint(i))
+		producer.do("begin", "send "+want[i], "commit")
+	}
+	producer.finish()
+	w.requireCommitted(t, want...)
+}
+
 // T4: the tap withholds a call, and breaks the connection. The client repeats the call, and goes on. The first request arrives
 // within the next transaction.
 func (w *world) checkLateRequests(t *testing.T, c client) {

@@ -216,8 +216,12 @@ func (c *producerCall) refusal(v machine.Verdict) error {
 	case machine.Fenced:
 		return kafkaerr.New(kerr.ProducerFenced, "another producer has taken %s; give each its own", id)
 	case machine.PreviousEpoch:
-		return kafkaerr.New(kerr.InvalidProducerEpoch, "the transaction of %s was aborted by its timeout or by an operator; "+
-			"initialize the producer again, and raise transaction.timeout.ms if it needs longer", id)
+		code := kerr.InvalidProducerEpoch
+		if len(c.entry.Partitions) > 0 {
+			code = kerr.UnknownProducerID // a send fails, and Java can abort. The other code would end its producer
+		}
+		return kafkaerr.New(code, "the transaction of %s was aborted by its timeout or by an operator; "+
+			"abort it or initialize the producer again, and raise transaction.timeout.ms if it needs longer", id)
 	case machine.UnknownProducer:
 		return kafkaerr.New(kerr.InvalidProducerIDMapping, "%s does not have producer %d; initialize the producer again", id, c.entry.Producer.ID)
 	case machine.NotInTransaction:

@@ -38,6 +38,10 @@ type kafkaProducer struct {
 	window   [record.Window]kafkaBatch // newest first; unused elements are zero
 }
 
+func (p *kafkaProducer) nextSequence() uint32 {
+	return (p.window[0].sequence + p.window[0].count) & math.MaxInt32
+}
+
 type kafkaBatch struct {
 	sequence, count uint32
 	offset          record.Offset
@@ -122,7 +126,7 @@ func (t *kafkaProducers) check(topic uint64, k *record.KafkaBatch, count uint32)
 				return PartOutcome{Verdict: Duplicate, Offset: b.offset}
 			}
 		}
-		want = (p.window[0].sequence + p.window[0].count) & math.MaxInt32
+		want = p.nextSequence()
 	}
 	if uint32(k.Sequence) != want {
 		return PartOutcome{Verdict: Gap, Want: want}

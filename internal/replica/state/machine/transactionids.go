@@ -42,12 +42,15 @@ type TransactionalID struct {
 	Producer entry.Producer
 	// Previous is the producer before a timeout, or before its own call for a new epoch. Its client may take the new epoch.
 	Previous entry.Producer
-	Timeout  time.Duration
-	State    TransactionState
-	Opened   uint64 // the index of the entry that has opened the newest transaction
-	OpenTime int64  // the leader's clock then, unix ns
-	Tickets  Tickets
-	Owner    uint64 // the principal of the last InitProducer
+	// IsExpired says that a timeout or an operator has raised the epoch, and that no call has run since. So nobody has the new
+	// epoch yet. It is never set before format 6.
+	IsExpired bool
+	Timeout   time.Duration
+	State     TransactionState
+	Opened    uint64 // the index of the entry that has opened the newest transaction
+	OpenTime  int64  // the leader's clock then, unix ns
+	Tickets   Tickets
+	Owner     uint64 // the principal of the last InitProducer
 
 	enrolled enrolledCounts // they follow from the enrolments, so no checkpoint has them
 }
@@ -75,6 +78,7 @@ var transactionalIDSchema = &table.Schema[string, TransactionalID]{
 		row.Int(c, 8, &x.Tickets.Calls)
 		row.Int(c, 9, &x.Tickets.Offsets)
 		row.Int(c, 10, &x.Owner)
+		c.Bool(11, &x.IsExpired)
 	},
 }
 

@@ -145,6 +145,7 @@ func (m *Machine) initProducer(b *entry.Batch, result *Result) TransactionResult
 
 // renewTickets stores x after a call that has run, and returns the call's result.
 func (m *Machine) renewTickets(x TransactionalID, withOffsets bool) TransactionResult {
+	x.IsExpired = false
 	x.Tickets.Calls = m.Applied
 	if withOffsets {
 		x.Tickets.Offsets = m.Applied
@@ -172,8 +173,10 @@ func (x *TransactionalID) judgeProducer(p entry.Producer) Verdict {
 func (m *Machine) continueTransaction(b *entry.Batch, result *Result) (TransactionResult, []Verdict) {
 	c := b.Call
 	x := m.topics.transactions.ids.Get(c.ID)
-	switch v := x.judgeProducer(c.Producer); {
-	case v != Accepted:
+	v := x.judgeProducer(c.Producer)
+	isAbortAfterExpiry := v == PreviousEpoch && x.IsExpired && c.Op == entry.AbortTransaction
+	switch {
+	case v != Accepted && !isAbortAfterExpiry:
 		return TransactionResult{Verdict: v}, nil
 	case c.Op == entry.AddOffsets && c.Ticket != x.Tickets.Offsets:
 		return TransactionResult{Verdict: OldTicket, Tickets: Tickets{Offsets: x.Tickets.Offsets}}, nil
@@ -183,8 +186,18 @@ func (m *Machine) continueTransaction(b *entry.Batch, result *Result) (Transacti
 		return TransactionResult{Verdict: OldTicket, Tickets: Tickets{Calls: x.Tickets.Calls}}, nil
 	case c.Op == entry.AddPartitions:
 		return m.addPartitions(c, *x, result)
+	case isAbortAfterExpiry:
+		return m.returnEpoch(*x), nil
 	}
 	return m.endByProducer(b, *x, result), nil
+}
+
+// returnEpoch lets a producer go on that aborts its expired transaction. It expects none of those records any more, and the
+// response to an abort cannot tell it a new epoch. So x becomes what it would be if the abort had come in time.
+func (m *Machine) returnEpoch(x TransactionalID) TransactionResult {
+	x.Producer = x.Previous
+	x.Previous = entry.Producer{}
+	return m.renewTickets(x, true)
 }
 
 // addPartitions opens the transaction, and enrols all partitions of the call or none.
@@ -340,7 +353,9 @@ func (m *Machine) expire(b *entry.Batch, result *Result) Verdict {
 		// In the old epoch, the producer would take the rest of its records for the whole transaction.
 		ended.Previous = ended.Producer
 		ended.Producer = s.transactions.ids.successor(ended.Producer, m.Hash)
-		m.renewTickets(ended, true)
+		ended.Tickets = Tickets{Calls: m.Applied, Offsets: m.Applied}
+		ended.IsExpired = s.Format >= entry.Format6
+		s.transactions.ids.put(ended)
 		return Accepted
 	}
 	partitions := s.ownPartitionsOf(o.Transaction)

@@ -58,7 +58,7 @@ func (p *testProducer) call(c entry.TransactionCall) Verdict {
 	if c.Op == entry.AddOffsets {
 		c.Ticket = p.row().Tickets.Offsets
 	}
-	if c.Op != entry.InitProducer {
+	if c.Op != entry.InitProducer && c.Producer == (entry.Producer{}) {
 		c.Producer = p.row().Producer
 	}
 	if c.Outcome == nil {
@@ -200,6 +200,68 @@ func TestAnOutdatedOutcomeEndsNothing(t *testing.T) {
 	p.must(p.produce("a"))
 	require.Equal(t, NotInTransaction, p.call(expiry), "the timeout of the transaction before")
 	require.Equal(t, "co", p.states("a"))
+}
+
+// producerIn returns a producer with an open record in a, on a machine in a format.
+func producerIn(t *testing.T, format int) *testProducer {
+	d := newTransacting(t)
+	if format > entry.Format5 {
+		d.apply(entry.SetFormat(format, d.Summary().Limits))
+	}
+	p := d.producer("id", 0)
+	p.must(p.enrol("a"))
+	p.must(p.produce("a"))
+	return p
+}
+
+// expire lets the open transaction time out, and returns the abort that its producer would send.
+func (p *testProducer) expire() entry.TransactionCall {
+	x := p.row()
+	p.must(p.call(entry.TransactionCall{Op: entry.ExpireTransaction, Outcome: (&entry.Outcome{Transaction: x.Transaction()}).Encode()}))
+	p.restart()
+	return entry.TransactionCall{Op: entry.AbortTransaction, Producer: x.Producer}
+}
+
+func TestAnAbortAfterTheTimeoutReturnsTheEpoch(t *testing.T) {
+	p := producerIn(t, entry.Format5)
+	require.Equal(t, PreviousEpoch, p.call(p.expire()))
+
+	p = producerIn(t, entry.Format6)
+	abort := p.expire()
+	require.Equal(t, PreviousEpoch, p.call(entry.TransactionCall{Op: entry.CommitTransaction, Producer: abort.Producer}))
+	p.must(p.call(abort))
+	require.Equal(t, abort.Producer, p.row().Producer)
+	require.Equal(t, NotInTransaction, p.commit())
+	p.must(p.enrol("a"))
+	p.must(p.produce("a"))
+	p.must(p.commit())
+	require.Equal(t, "ac", p.states("a"))
+}
+
+// T4.
+func TestAnEpochThatAProducerHasTakenStays(t *testing.T) {
+	p := producerIn(t, entry.Format6)
+	abort := p.expire()
+	p.must(p.call(entry.TransactionCall{Op: entry.InitProducer, Timeout: time.Minute, Producer: abort.Producer}))
+	require.Equal(t, PreviousEpoch, p.call(abort), "the producer itself has taken it")
+
+	p.must(p.enrol("a"))
+	abort = p.expire()
+	p.must(p.init())
+	require.Equal(t, Fenced, p.call(abort), "its successor has taken a later one")
+}
+
+func TestABatchRepeatsOnlyOneOfItsOwnTransaction(t *testing.T) {
+	for format, want := range map[int]Verdict{entry.Format5: Duplicate, entry.Format6: Gap} {
+		for _, end := range []func(*testProducer) Verdict{(*testProducer).abort, (*testProducer).commit} {
+			p := producerIn(t, format)
+			p.sequences["a"]--
+			require.Equal(t, Duplicate, p.produce("a"))
+			p.must(end(p))
+			p.must(p.enrol("a"))
+			require.Equal(t, want, p.produce("a"))
+		}
+	}
 }
 
 func TestAProducerGetsANewIDAfterItsLastEpoch(t *testing.T) {

@@ -125,7 +125,8 @@ public final class Driver {
                 String[] step = line.split(" ");
                 switch (step[0]) {
                     case "begin" -> producer.beginTransaction();
-                    case "send" -> producer.send(new ProducerRecord<>(topic, step[1].getBytes(StandardCharsets.UTF_8))).get();
+                    case "send" -> send(producer, step[1]);
+                    case "fail" -> sendInVain(producer, step[1]);
                     case "offset" -> producer.sendOffsetsToTransaction(
                             Map.of(new TopicPartition(topic, 0), new OffsetAndMetadata(Long.parseLong(step[1]))), consumer.groupMetadata());
                     case "commit" -> producer.commitTransaction();
@@ -134,6 +135,19 @@ public final class Driver {
                 System.out.println("ok");
             }
         }
+    }
+
+    private void send(KafkaProducer<byte[], byte[]> producer, String value) throws ExecutionException, InterruptedException {
+        producer.send(new ProducerRecord<>(topic, value.getBytes(StandardCharsets.UTF_8))).get();
+    }
+
+    private void sendInVain(KafkaProducer<byte[], byte[]> producer, String value) throws InterruptedException {
+        try {
+            send(producer, value);
+        } catch (ExecutionException expected) {
+            return;
+        }
+        throw new IllegalStateException("the broker has accepted " + value);
     }
 
     private void cooperate() {
