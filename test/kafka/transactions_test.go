@@ -50,6 +50,8 @@ func TestTransactions(t *testing.T) {
 		"offsets":     transactionCommitsOffsets,
 		"fencing":     transactionIsFenced,
 		"timeout":     transactionTimesOut,
+		"expired":     expiredTransactionIsAborted,
+		"sequence":    sequenceOfAnEndedTransactionIsRefused,
 		"enrolment":   transactionNeedsEnrolment,
 		"late-end":    lateEndChangesNothing,
 		"late-offset": lateOffsetChangesNothing,
@@ -79,7 +81,7 @@ func transactionHoldsReaders(t *testing.T, c *cluster, x *transactor) {
 	require.NoError(t, err)
 	c.requireValues(t, x.name)
 	p, count, _ := fetch(0)
-	require.Equal(t, []int64{0, 0, 2}, []int64{int64(count), p.LastStableOffset, p.HighWatermark})
+	require.Equal(t, []int64{0, 0, 0}, []int64{int64(count), p.LastStableOffset, p.HighWatermark})
 	_, err = first.Read(testutil.Context(t, testTimeout), 1)
 	require.Equal(t, apierr.ReasonNotRead, apierr.ReasonOf(err))
 	require.ErrorContains(t, err, "logd transaction list")
@@ -147,6 +149,36 @@ func transactionTimesOut(t *testing.T, c *cluster, x *transactor) {
 	})
 	require.ErrorIs(t, x.commit(), kerr.InvalidProducerEpoch)
 	require.NoError(t, x.init(time.Hour), "the producer takes the new epoch")
+	x.write(0, "a")
+	require.NoError(t, x.commit())
+	c.requireValues(t, x.name, "a")
+}
+
+func expiredTransactionIsAborted(t *testing.T, c *cluster, x *transactor) {
+	x.write(0, "aborted")
+	_, err := c.log.AbortTransaction(t.Context(), x.name, 0)
+	require.NoError(t, err)
+	require.ErrorIs(t, x.produce(0, "late"), kerr.InvalidProducerEpoch)
+	require.ErrorIs(t, x.enrol(1), kerr.UnknownProducerID)
+	require.ErrorIs(t, x.commit(), kerr.InvalidProducerEpoch)
+	require.NoError(t, x.abort())
+	require.NoError(t, x.abort(), "a client repeats its call")
+	require.ErrorIs(t, x.commit(), kerr.InvalidTxnState)
+	x.write(0, "a")
+	require.NoError(t, x.commit())
+	c.requireValues(t, x.name, "a")
+}
+
+// KafkaJS takes its sequences back if any partition of a request has failed.
+func sequenceOfAnEndedTransactionIsRefused(t *testing.T, c *cluster, x *transactor) {
+	x.write(0, "aborted")
+	x.sequences[0]--
+	require.NoError(t, x.produce(0, "aborted"), "a repetition within the transaction")
+	require.NoError(t, x.abort())
+	x.sequences[0]--
+	require.NoError(t, x.enrol(0))
+	require.ErrorIs(t, x.produce(0, "would be lost"), kerr.OutOfOrderSequenceNumber)
+	require.NoError(t, x.init(time.Hour))
 	x.write(0, "a")
 	require.NoError(t, x.commit())
 	c.requireValues(t, x.name, "a")

@@ -218,7 +218,8 @@ func (f *fetch) isWorthReading() bool {
 	var bytes uint64
 	for i := range f.partitions {
 		p := &f.partitions[i]
-		if p.hasFailed() || p.last.bucket != nil {
+		hasOutcome := p.topic.Transactions.DecidedAt != p.last.decidedAt // it shows records, but adds no bytes
+		if p.hasFailed() || p.last.bucket != nil || hasOutcome {
 			return true
 		}
 		bytes += uint64(p.last.counted)

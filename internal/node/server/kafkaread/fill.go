@@ -13,9 +13,10 @@ import (
 )
 
 const (
-	// markerVersion is the first version of Fetch in which all clients hide commit markers. kafka-go uses version 10, and
-	// would pass one to its application.
+	// markerVersion is the first version of Fetch in which all clients hide commit markers.
 	markerVersion = 11
+	// kafkaGoVersion is the version of kafka-go, which can pass any marker to its application, even one below its offset.
+	kafkaGoVersion = 10
 	// maxMarkers keeps the markers of a response from taking the capacity that its first record needs.
 	maxMarkers = 100
 	// minReadBytes keeps the reads that pass erased records from being tiny.
@@ -29,12 +30,13 @@ const (
 
 // partitionRead is what one attempt at a response has read of a partition.
 type partitionRead struct {
-	start, size int           // in the response's batches
-	next        record.Offset // the first that it has not passed
-	afterRecord record.Offset // the offset after its last record, or else the requested one
-	counted     int           // towards min_bytes
-	isAtLimit   bool          // of the partition, or at its share
-	topicBytes  uint64        // Topic.Bytes at that time
+	start, size int             // in the response's batches
+	next        record.Offset   // the first that it has not passed
+	afterRecord record.Offset   // the offset after its last record, or else the requested one
+	counted     int             // towards min_bytes
+	isAtLimit   bool            // of the partition, or at its share
+	topicBytes  uint64          // Topic.Bytes at that time
+	decidedAt   record.Position // likewise, of the partition's last transaction
 	bucket      *pack.BucketError
 }
 
@@ -105,7 +107,7 @@ func (r *response) fillPartition(ctx context.Context, p *partition) {
 		got.counted = max(got.counted, r.limitOf(p))
 	}
 	if got.next > got.afterRecord {
-		r.passGap(p)
+		r.passGap(p, asked.offset)
 	}
 	got.size = len(r.batches.EndBatch()) - got.start
 	r.hasMore = r.hasMore || got.next < p.topic.ReadEnd()
@@ -234,18 +236,37 @@ func (r *response) noteLimit(p *partition, end int) {
 	}
 }
 
-// passGap moves the client past the holes and erased records with which the read has ended. It would otherwise never
-// reach the high watermark. A marker counts for nothing towards min_bytes, since KafkaJS would fetch in a tight loop.
-func (r *response) passGap(p *partition) {
-	switch last := p.last.next - 1; {
-	case r.req.GetVersion() < markerVersion:
-		r.batches.Extend(last)
-	case r.markers < maxMarkers:
-		limit := r.endOf(p)
-		if r.batches.Len() == 0 {
-			limit = r.capacity
+// passGap moves the client past the holes and erased records with which its read from an offset has ended. It would otherwise
+// never reach the high watermark.
+func (r *response) passGap(p *partition, asked record.Offset) {
+	last := p.last.next - 1
+	hasTransactions := p.topic.Transactions.IsUsed
+	switch version := r.req.GetVersion(); {
+	case version >= markerVersion:
+		size := r.addMarker(p, last, last)
+		if hasTransactions { // as on Kafka, an abort ends the wait
+			p.last.counted += size
 		}
-		r.batches.AddMarker(last, limit)
-		r.markers++
+	case p.last.afterRecord > asked:
+		r.batches.Extend(last)
+	case hasTransactions && version != kafkaGoVersion:
+		// A client that knows no markers drops this one, since it precedes its offset. It counts for nothing towards min_bytes,
+		// or a client that stays at its offset would fetch in a tight loop.
+		r.addMarker(p, asked-1, last)
 	}
+}
+
+// addMarker adds a batch that has only a marker and ends at last, if it fits. It returns the batch's size.
+func (r *response) addMarker(p *partition, offset, last record.Offset) int {
+	if r.markers == maxMarkers {
+		return 0
+	}
+	before := r.batches.Len()
+	limit := r.endOf(p)
+	if before == 0 {
+		limit = r.capacity
+	}
+	r.batches.AddMarker(offset, last, limit)
+	r.markers++
+	return r.batches.Len() - before
 }

@@ -3,6 +3,7 @@ package kafkaread
 
 import (
 	"errors"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -98,6 +99,16 @@ func (t *namedTopic) row(partition int32) string {
 		return ""
 	}
 	return record.RowName(t.name, int(partition))
+}
+
+// uncommittedEnd returns the end of a partition for a client with read_uncommitted. Such a client expects to reach it at once,
+// so it is the stable offset. But Streams and Connect restore their state up to that end, and would miss the committed records
+// behind an open one. So the topics that may hold such state have their true end.
+func (t *namedTopic) uncommittedEnd(p *catalog.Topic) record.Offset {
+	if p.Config.Keys == record.KeysNewest || strings.HasSuffix(t.name, "-changelog") {
+		return p.Next
+	}
+	return p.ReadEnd()
 }
 
 func (t *namedTopic) notFound(partition int32) error {

@@ -106,8 +106,8 @@ func (l *listing) find(ctx context.Context, named *namedTopic, req *nodev1.ListO
 	case req.GetTimestamp() == wantsNext && l.isReadCommitted:
 		found.Offset = int64(t.ReadEnd())
 		return found, nil
-	case req.GetTimestamp() == wantsNext: // Streams and Connect restore up to there, and so wait for what is open
-		found.Offset = int64(t.Next)
+	case req.GetTimestamp() == wantsNext:
+		found.Offset = int64(named.uncommittedEnd(&t))
 		return found, nil
 	case req.GetTimestamp() == wantsLastTiered, req.GetTimestamp() == wantsNextToUpload:
 		return found, nil
@@ -125,6 +125,9 @@ func (l *listing) find(ctx context.Context, named *namedTopic, req *nodev1.ListO
 	}
 	if err := l.memory.WaitBriefly(ctx, readMemory(l.catalog, t.Name)); err != nil {
 		return found, err
+	}
+	if !l.isReadCommitted {
+		t = t.WithOpen() // a client that finds nothing takes the end, and would skip the records behind an open one
 	}
 	s := search{listing: l, topic: t.NoWait(), wanted: req.GetTimestamp(), found: found}
 	return found, s.run()

@@ -56,7 +56,7 @@ func (f *fetch) tryResponse(ctx context.Context, isLast bool) (*call.Frame, erro
 	hasUnread := false
 	for i := range f.partitions {
 		p := &f.partitions[i]
-		p.last = partitionRead{topicBytes: p.topic.Bytes}
+		p.last = partitionRead{topicBytes: p.topic.Bytes, decidedAt: p.topic.Transactions.DecidedAt}
 		hasUnread = hasUnread || p.hasUnread()
 	}
 	if hasUnread && f.req.GetCapacity() > 0 {
@@ -168,6 +168,15 @@ func (r *response) encode(isReady bool) (*call.Frame, error) {
 	return out, nil
 }
 
+// highWatermark returns that of a partition without an error.
+func (r *response) highWatermark(p *partition) record.Offset {
+	if r.req.GetReadCommitted() {
+		return p.topic.Next
+	}
+	// A search or a seek may have taken the client beyond the stable offset (KF5).
+	return max(p.named.uncommittedEnd(&p.topic), record.Offset(p.req.GetOffset()))
+}
+
 func (r *response) describePartitions(resp *nodev1.FetchPartitionsResponse, withRecords bool) {
 	refused := refusals{errors: r.Errors, by: r.by}
 	all := make([]nodev1.FetchPartitionsResponse_Partition, len(r.partitions))
@@ -182,8 +191,9 @@ func (r *response) describePartitions(resp *nodev1.FetchPartitionsResponse, with
 		case p.last.bucket != nil && p.last.bucket.Cause != nil:
 			out.Error = refused.toProto(p.last.bucket)
 		default:
-			out.Next = uint64(p.topic.Next)
-			out.Undecided = uint64(p.topic.Next - p.topic.ReadEnd())
+			end := r.highWatermark(p)
+			out.Next = uint64(end)
+			out.Undecided = uint64(end - p.topic.ReadEnd())
 			out.Lowest = uint64(p.lowest)
 			resp.Position = max(resp.Position, uint64(p.topic.SeenPosition()))
 			if withRecords && p.last.size > 0 {

@@ -87,6 +87,7 @@ func (r *request) newFetchCall(ctx context.Context, req *kmsg.FetchRequest) (*fe
 	f.node.MinBytes = uint32(max(req.MinBytes, 0))
 	f.node.MaxBytes = uint32(max(req.MaxBytes, 0))
 	f.node.Version = int32(r.version)
+	f.node.ReadCommitted = req.IsolationLevel == 1
 	state := &r.conn.fetches
 	rotation := 0 // how many of the client's first partitions the node gets last
 	var all []*nodev1.FetchPartitionsRequest_Partition

@@ -167,7 +167,7 @@ func requestAfter(req *nodev1.FetchPartitionsRequest, got *consume.ScatteredPart
 	}
 	return &nodev1.FetchPartitionsRequest{
 		Topics: req.GetTopics(), TopicIds: req.GetTopicIds(), Partitions: slices.Concat(waiting, served), Version: req.GetVersion(),
-		MinBytes: req.GetMinBytes(), MaxBytes: req.GetMaxBytes(), Capacity: req.GetCapacity(),
+		MinBytes: req.GetMinBytes(), MaxBytes: req.GetMaxBytes(), Capacity: req.GetCapacity(), ReadCommitted: req.GetReadCommitted(),
 		CanWait: true, // only a response that is ready has records
 	}
 }
@@ -260,7 +260,8 @@ func (f *fetchCall) take(ctx context.Context, read *aheadRead) (*consume.Scatter
 // matchPartitions returns the index in asked of each partition of predicted, or nil if they differ in more than their order.
 func matchPartitions(predicted, asked *nodev1.FetchPartitionsRequest) []int {
 	hasSameLimits := predicted.GetMinBytes() == asked.GetMinBytes() && predicted.GetMaxBytes() == asked.GetMaxBytes()
-	if !hasSameLimits || predicted.GetVersion() != asked.GetVersion() || len(predicted.GetPartitions()) != len(asked.GetPartitions()) {
+	hasSameView := predicted.GetVersion() == asked.GetVersion() && predicted.GetReadCommitted() == asked.GetReadCommitted()
+	if !hasSameLimits || !hasSameView || len(predicted.GetPartitions()) != len(asked.GetPartitions()) {
 		return nil
 	}
 	indexes := make(map[partitionQuery]int, len(asked.GetPartitions()))

@@ -45,7 +45,9 @@ type FetchPartitionsRequest struct {
 	// The proxy asks again unless the response is ready, so only a ready one has records.
 	CanWait bool `protobuf:"varint,10,opt,name=can_wait,json=canWait,proto3" json:"can_wait,omitempty"`
 	// In place of topics: the id of each topic's partition 0.
-	TopicIds      []uint64 `protobuf:"varint,11,rep,packed,name=topic_ids,json=topicIds,proto3" json:"topic_ids,omitempty"`
+	TopicIds []uint64 `protobuf:"varint,11,rep,packed,name=topic_ids,json=topicIds,proto3" json:"topic_ids,omitempty"`
+	// The client takes the last stable offset for the end, so the high watermark may count open records.
+	ReadCommitted bool `protobuf:"varint,12,opt,name=read_committed,json=readCommitted,proto3" json:"read_committed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -155,6 +157,13 @@ func (x *FetchPartitionsRequest) GetTopicIds() []uint64 {
 		return x.TopicIds
 	}
 	return nil
+}
+
+func (x *FetchPartitionsRequest) GetReadCommitted() bool {
+	if x != nil {
+		return x.ReadCommitted
+	}
+	return false
 }
 
 type FetchPartitionsResponse struct {
@@ -350,7 +359,7 @@ type ListOffsetsRequest struct {
 	// The names as the client gave them.
 	Topics     [][]byte                        `protobuf:"bytes,1,rep,name=topics,proto3" json:"topics,omitempty"`
 	Partitions []*ListOffsetsRequest_Partition `protobuf:"bytes,2,rep,name=partitions,proto3" json:"partitions,omitempty"`
-	// A partition ends at its first open record, instead of its next offset.
+	// Every partition ends at its first open record, also for a search.
 	ReadCommitted bool `protobuf:"varint,3,opt,name=read_committed,json=readCommitted,proto3" json:"read_committed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -533,7 +542,8 @@ func (x *FetchPartitionsRequest_Partition) GetMaxBytes() uint32 {
 type FetchPartitionsResponse_Partition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Error *KafkaError            `protobuf:"bytes,1,opt,name=error,proto3" json:"error,omitempty"`
-	Next  uint64                 `protobuf:"varint,2,opt,name=next,proto3" json:"next,omitempty"`
+	// The high watermark.
+	Next uint64 `protobuf:"varint,2,opt,name=next,proto3" json:"next,omitempty"`
 	// It may be too low.
 	Lowest uint64 `protobuf:"varint,3,opt,name=lowest,proto3" json:"lowest,omitempty"`
 	// How many bytes of records belong to this partition.
@@ -623,7 +633,7 @@ type ListOffsetsRequest_Partition struct {
 	// An index into topics.
 	Topic     uint32 `protobuf:"varint,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	Partition int32  `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
-	// In Unix milliseconds. -1: the next offset; -2: the lowest; -3: the record with the highest timestamp.
+	// In Unix milliseconds. -1: the end; -2: the lowest; -3: the record with the highest timestamp.
 	// -4 is like -2. -5 and -6 ask for tiered records, and find none.
 	Timestamp int64 `protobuf:"varint,3,opt,name=timestamp,proto3" json:"timestamp,omitempty"`
 	// From the last response, if that was unfinished.
@@ -746,7 +756,7 @@ var File_node_v1_kafka_reads_proto protoreflect.FileDescriptor
 
 const file_node_v1_kafka_reads_proto_rawDesc = "" +
 	"\n" +
-	"\x19node/v1/kafka_reads.proto\x12\anode.v1\x1a\x19node/v1/kafka_error.proto\"\xf0\x03\n" +
+	"\x19node/v1/kafka_reads.proto\x12\anode.v1\x1a\x19node/v1/kafka_error.proto\"\x97\x04\n" +
 	"\x16FetchPartitionsRequest\x12\x16\n" +
 	"\x06topics\x18\x01 \x03(\fR\x06topics\x12I\n" +
 	"\n" +
@@ -761,7 +771,8 @@ const file_node_v1_kafka_reads_proto_rawDesc = "" +
 	"\aversion\x18\t \x01(\x05R\aversion\x12\x19\n" +
 	"\bcan_wait\x18\n" +
 	" \x01(\bR\acanWait\x12\x1b\n" +
-	"\ttopic_ids\x18\v \x03(\x04R\btopicIds\x1at\n" +
+	"\ttopic_ids\x18\v \x03(\x04R\btopicIds\x12%\n" +
+	"\x0eread_committed\x18\f \x01(\bR\rreadCommitted\x1at\n" +
 	"\tPartition\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\rR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12\x16\n" +

@@ -139,7 +139,7 @@ func TestTombstonesAndErasedRecords(t *testing.T) {
 func TestClientsPassAGap(t *testing.T) {
 	for _, pass := range []func(*recordbatch.Writer){
 		func(w *recordbatch.Writer) { w.Extend(99) },
-		func(w *recordbatch.Writer) { w.AddMarker(99, math.MaxInt) },
+		func(w *recordbatch.Writer) { w.AddMarker(99, 99, math.MaxInt) },
 	} {
 		w, err := translate(t, record.NoKeys, batchAt(0, nil))
 		require.NoError(t, err)

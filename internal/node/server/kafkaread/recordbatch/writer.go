@@ -117,13 +117,14 @@ func (r *Record) appendHeaders(b []byte) []byte {
 	return b
 }
 
-// AddMarker appends the commit marker of a made-up transaction, unless Len would then exceed limit. Clients move past
-// its offset, and show nothing to their application.
-func (w *Writer) AddMarker(offset record.Offset, limit int) {
+// AddMarker appends the commit marker of a made-up transaction, unless Len would then exceed limit. Its batch ends at last.
+// Clients move past that offset, and show nothing to their application. The marker's own offset may have wrapped to -1.
+func (w *Writer) AddMarker(offset, last record.Offset, limit int) {
 	w.EndBatch()
 	// The key has a version and the type "commit", and the value a version and the coordinator's epoch.
 	w.Add(&Record{Offset: offset, Timestamp: NoTimestamp, key: []byte{0, 0, 0, 1}, value: make([]byte, 6)}, limit)
 	w.open.attributes = controlAttributes
+	w.Extend(last)
 	w.EndBatch()
 }
 
