@@ -165,12 +165,13 @@ func (a *appTest) startConnect() *connectCluster {
 	return c
 }
 
-// launchWorker starts a worker, whose REST API has the address. more has further lines for its settings.
-func (a *appTest) launchWorker(broker, address, more string) *harness.Process {
+// launchWorker starts a worker, whose REST API has the address. more has further lines for its settings, and options
+// are for its JVM.
+func (a *appTest) launchWorker(broker, address, more string, options ...string) *harness.Process {
 	settings := fillIn(a.t, "apps/debezium/worker.properties", map[string]string{
 		"BROKER": broker, "ADDRESS": address, "TOPIC": topic(a.t), "PLUGINS": tools + "debezium",
 	})
-	return a.launchJava("connect", "org.apache.kafka.connect.cli.ConnectDistributed", writeFile(a.t, settings+more))
+	return a.launchJava("connect", append(options, "org.apache.kafka.connect.cli.ConnectDistributed", writeFile(a.t, settings+more))...)
 }
 
 func (c *connectCluster) curl(args ...string) ([]byte, error) {

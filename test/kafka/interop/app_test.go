@@ -40,6 +40,9 @@ func TestApplications(t *testing.T) {
 		{"spring", checkSpring},
 		{"flink", checkFlink},
 		{"debezium", checkDebezium},
+		{"spark", checkSpark},
+		{"open-streams", checkStreamsRestore},
+		{"open-connect", checkConnectRestore},
 		{"once-streams", checkStreamsExactlyOnce},
 		{"once-spring", checkSpringExactlyOnce},
 		{"once-flink", checkFlinkExactlyOnce},
@@ -72,12 +75,12 @@ func (a *appTest) launch(name string, command ...string) *harness.Process {
 	return p
 }
 
-// launchJava runs a class of a folder that make has installed.
-func (a *appTest) launchJava(folder, class string, args ...string) *harness.Process {
+// launchJava runs a class of a folder that make has installed. args has further options of the JVM, the class, and its arguments.
+func (a *appTest) launchJava(folder string, args ...string) *harness.Process {
 	a.t.Helper()
 	command := []string{
 		"java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx512m", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
-		"-Djava.io.tmpdir=" + a.t.TempDir(), "-cp", tools + folder + "/classes:" + tools + folder + "/jars/*", class,
+		"-Djava.io.tmpdir=" + a.t.TempDir(), "-cp", tools + folder + "/classes:" + tools + folder + "/jars/*",
 	}
 	return a.launch(folder, append(command, args...)...)
 }

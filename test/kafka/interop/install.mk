@@ -39,9 +39,9 @@ $(KAFKA_TOOLS)/kgo.test: test/kafka/interop/go.mod
 
 # --- applications ---
 
-kafka-applications: $(addprefix $(KAFKA_TOOLS)/,streams/compiled spring/compiled flink/compiled connect/jars debezium/jars)
+kafka-applications: $(addprefix $(KAFKA_TOOLS)/,streams/compiled spring/compiled flink/compiled spark/compiled connect/jars debezium/jars)
 
-$(patsubst %,$(KAFKA_TOOLS)/%/jars,streams spring flink connect debezium): $(KAFKA_TOOLS)/%/jars: $(KAFKA_APPS)/pom.xml
+$(patsubst %,$(KAFKA_TOOLS)/%/jars,streams spring flink spark connect debezium): $(KAFKA_TOOLS)/%/jars: $(KAFKA_APPS)/pom.xml
 	$(install-jars)
 
 $(KAFKA_TOOLS)/%/compiled: $(KAFKA_TOOLS)/%/jars $(wildcard $(KAFKA_APPS)/*/*.java)

@@ -8,6 +8,7 @@
   <properties>
     <kafka>4.4.0</kafka>
     <flink>2.2.1</flink>
+    <spark>4.3.0</spark>
     <slf4j>1.7.36</slf4j>
   </properties>
   <profiles>
@@ -83,6 +84,21 @@
           <groupId>org.slf4j</groupId>
           <artifactId>slf4j-simple</artifactId>
           <version>${slf4j}</version>
+        </dependency>
+      </dependencies>
+    </profile>
+    <profile>
+      <id>spark</id>
+      <dependencies>
+        <dependency>
+          <groupId>org.apache.spark</groupId>
+          <artifactId>spark-sql_2.13</artifactId>
+          <version>${spark}</version>
+        </dependency>
+        <dependency>
+          <groupId>org.apache.spark</groupId>
+          <artifactId>spark-sql-kafka-0-10_2.13</artifactId>
+          <version>${spark}</version>
         </dependency>
       </dependencies>
     </profile>
