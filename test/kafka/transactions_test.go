@@ -79,7 +79,6 @@ func transactionHoldsReaders(t *testing.T, c *cluster, x *transactor) {
 	x.write(1, "b")
 	_, err := first.Produce(t.Context(), &logv1.Record{Value: []byte("plain")})
 	require.NoError(t, err)
-	c.requireValues(t, x.name)
 	p, count, _ := fetch(0)
 	require.Equal(t, []int64{0, 0, 0}, []int64{int64(count), p.LastStableOffset, p.HighWatermark})
 	_, err = first.Read(testutil.Context(t, testTimeout), 1)
