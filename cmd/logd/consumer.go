@@ -100,7 +100,10 @@ func (c *consumerCall) delete(ctx context.Context, ask bool) error {
 }
 
 func (c *consumerCall) confirmDelete(ctx context.Context) error {
-	var found interface{ GetLag() uint64 }
+	var found interface {
+		holdable
+		GetLag() uint64
+	}
 	err := c.atLeader(ctx, func(ctx context.Context, t *client.Topic) (err error) {
 		if c.Queue {
 			found, err = t.Queue(c.Name).Describe(ctx)
@@ -116,7 +119,7 @@ func (c *consumerCall) confirmDelete(ctx context.Context) error {
 	if c.Queue {
 		afterwards = "Its workers fail until someone creates it again."
 	}
-	warning := fmt.Sprintf("This deletes %s %s, with a lag of %d. %s", c.Kind(), c.title(), found.GetLag(), afterwards)
+	warning := fmt.Sprintf("This deletes %s %s, with a lag of %d. %s", c.Kind(), c.title(), found.GetLag()+found.GetHeld(), afterwards)
 	return confirm(c.env, *c.format, warning, c.Name)
 }
 
@@ -130,9 +133,10 @@ type consumerJSON struct {
 type lagJSON struct {
 	Lag     uint64  `json:"lag_records"`
 	Seconds float64 `json:"lag_seconds"` // the age of the oldest unfinished record
+	Held    uint64  `json:"held_records,omitempty"`
 }
 
-func newLagJSON(records, ms uint64) lagJSON { return lagJSON{records, float64(ms) / 1000} }
+func newLagJSON(records, ms, held uint64) lagJSON { return lagJSON{records, float64(ms) / 1000, held} }
 
 // lagText returns the lag with its first offset, or with the number of partitions if it is a sum.
 func (l lagJSON) lagText(first uint64, partitions uint32) string {

@@ -24,7 +24,7 @@ func cursorListCommand() cli.Command {
 
 NEXT is the offset of the first record that is not committed. LAG counts those records, and
 OLDEST is the age of the first. OWNED says whether an exclusive stream reads. A cursor has one
-row, with the sums of its PARTITIONS. Each of those has its own NEXT, which -partitions shows.`,
+row, with the sums of its PARTITIONS. Each of those has its own NEXT, which -partitions shows.` + heldHelp,
 		Examples: `cursor list
 cursor list -topic orders -partitions
 cursor list -topic orders -format json`,
@@ -42,6 +42,7 @@ cursor list -topic orders -format json`,
 				if err != nil {
 					return err
 				}
+				defer warnOfHolds(ctx, env, connect, heldTopics(cursors...))
 				return writeCursors(env.Stdout, *format, cursors)
 			}
 		},
@@ -68,15 +69,16 @@ func describeCursor(ctx context.Context, c *consumerCall) error {
 		if err != nil {
 			return err
 		}
+		defer warnOfHolds(ctx, c.env, c.connect, heldTopics(found))
 		s := newCursorJSON(found)
 		if *c.format == cli.JSON {
 			return cli.WriteJSON(c.env.Stdout, s)
 		}
-		return cli.WriteFacts(c.env.Stdout, "Cursor "+c.title(), []cli.Fact{
+		return cli.WriteFacts(c.env.Stdout, "Cursor "+c.title(), append([]cli.Fact{
 			{Name: "Lag", Value: s.lagText(s.Next, s.Partitions)},
 			{Name: "Oldest", Value: s.oldest()},
 			{Name: "Owned", Value: fmt.Sprint(s.Owned)},
-		})
+		}, heldFacts(s.Held)...))
 	})
 }
 
@@ -189,7 +191,7 @@ type (
 )
 
 func newCursorJSON(c *logv1.Cursor) cursorJSON {
-	return cursorJSON{consumerJSON{c.GetTopic(), c.GetName()}, c.GetNext(), newLagJSON(c.GetLag(), c.GetLagMs()), c.GetOwned(), c.GetPartitions()}
+	return cursorJSON{consumerJSON{c.GetTopic(), c.GetName()}, c.GetNext(), newLagJSON(c.GetLag(), c.GetLagMs(), c.GetHeld()), c.GetOwned(), c.GetPartitions()}
 }
 
 func writeCursors(w io.Writer, format cli.Format, cursors []*logv1.Cursor) error {
@@ -198,6 +200,8 @@ func writeCursors(w io.Writer, format cli.Format, cursors []*logv1.Cursor) error
 	if showsCounts {
 		header = append(header, "PARTITIONS")
 	}
+	showsHeld := isAnyHeld(cursors)
+	header = withHeld(header, showsHeld, "HELD")
 	return cli.WriteList(w, format, cursors, newCursorJSON, header, func(s cursorJSON) []any {
 		next := fmt.Sprint(s.Next)
 		if s.Partitions > 0 {
@@ -207,6 +211,6 @@ func writeCursors(w io.Writer, format cli.Format, cursors []*logv1.Cursor) error
 		if showsCounts {
 			cells = append(cells, max(s.Partitions, 1))
 		}
-		return cells
+		return withHeld[any](cells, showsHeld, s.Held)
 	})
 }

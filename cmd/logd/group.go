@@ -20,7 +20,7 @@ func groupListCommand() cli.Command {
 proxy or any node, and needs no Kafka listener.
 
 GROUP is the group's id, with a colon and two hex digits for each byte that names cannot have.
-TYPE is its group.protocol. LAG counts the uncommitted records of the topics that you may see.`,
+TYPE is its group.protocol. LAG counts the uncommitted records of the topics that you may see.` + heldHelp,
 		Examples: `group list
 group list -topic orders -format json`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
@@ -39,9 +39,11 @@ group list -topic orders -format json`,
 				if err != nil {
 					return err
 				}
-				header := []string{"GROUP", "TYPE", "STATE", "MEMBERS", "LAG"}
+				defer warnOfHolds(ctx, env, connect, heldTopicsOfGroups(ctx, connect, groups))
+				showsHeld := isAnyHeld(groups)
+				header := withHeld([]string{"GROUP", "TYPE", "STATE", "MEMBERS", "LAG"}, showsHeld, "HELD")
 				return cli.WriteList(env.Stdout, *format, groups, newGroupJSON, header, func(g groupJSON) []any {
-					return []any{g.Name, g.Type, g.State, g.MemberCount, g.Lag}
+					return withHeld[any]([]any{g.Name, g.Type, g.State, g.MemberCount, g.Lag}, showsHeld, g.Held)
 				})
 			}
 		},
@@ -57,7 +59,7 @@ func groupDescribeCommand() cli.Command {
 node.
 
 COMMITTED is the offset at which the group continues, and NEXT the one that the next record gets.
-OLDEST is the age of the first uncommitted record. A partition without a commit has no lag yet.`,
+OLDEST is the age of the first uncommitted record. A partition without a commit has no lag yet.` + heldHelp,
 		Examples: `group describe billing
 group describe -format json shop/billing`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
@@ -78,6 +80,7 @@ group describe -format json shop/billing`,
 				if err != nil {
 					return err
 				}
+				defer warnOfHolds(ctx, env, connect, heldTopics(found.GetPartitions()...))
 				if *format == cli.JSON {
 					return cli.WriteJSON(env.Stdout, newGroupDescription(found))
 				}

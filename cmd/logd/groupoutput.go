@@ -23,6 +23,7 @@ type (
 		Generation   uint32 `json:"generation"`
 		MemberCount  uint32 `json:"member_count"`
 		Lag          uint64 `json:"lag_records"`
+		Held         uint64 `json:"held_records,omitempty"`
 	}
 	groupDescription struct {
 		groupJSON
@@ -36,6 +37,7 @@ type (
 		Host           string                `json:"host"`
 		PartitionCount uint32                `json:"partition_count"`
 		Lag            uint64                `json:"lag_records"`
+		Held           uint64                `json:"held_records,omitempty"`
 		Assignments    []groupAssignmentJSON `json:"assignments"`
 		IsOpaque       bool                  `json:"opaque_assignment"`
 	}
@@ -54,7 +56,9 @@ type (
 )
 
 func newGroupJSON(g *logv1.Group) groupJSON {
-	return groupJSON{g.GetName(), g.GetId(), g.GetType(), g.GetState(), g.GetProtocolType(), g.GetAssignor(), g.GetGeneration(), g.GetMemberCount(), g.GetLag()}
+	return groupJSON{
+		g.GetName(), g.GetId(), g.GetType(), g.GetState(), g.GetProtocolType(), g.GetAssignor(), g.GetGeneration(), g.GetMemberCount(), g.GetLag(), g.GetHeld(),
+	}
 }
 
 func newGroupDescription(found *logv1.DescribeGroupResponse) groupDescription {
@@ -65,26 +69,26 @@ func newGroupDescription(found *logv1.DescribeGroupResponse) groupDescription {
 			assignments = append(assignments, groupAssignmentJSON{a.GetTopic(), a.GetPartitions()})
 		}
 		d.Members = append(d.Members, groupMemberJSON{
-			m.GetId(), m.GetInstanceId(), m.GetClientId(), m.GetHost(), m.GetPartitionCount(), m.GetLag(), assignments, m.GetOpaqueAssignment(),
+			m.GetId(), m.GetInstanceId(), m.GetClientId(), m.GetHost(), m.GetPartitionCount(), m.GetLag(), m.GetHeld(), assignments, m.GetOpaqueAssignment(),
 		})
 	}
 	for _, p := range found.GetPartitions() {
 		d.Partitions = append(d.Partitions, groupPartitionJSON{
-			p.GetTopic(), p.GetPartition(), p.Committed, p.GetNext(), newLagJSON(p.GetLag(), p.GetLagMs()), p.GetMemberId(),
+			p.GetTopic(), p.GetPartition(), p.Committed, p.GetNext(), newLagJSON(p.GetLag(), p.GetLagMs(), p.GetHeld()), p.GetMemberId(),
 		})
 	}
 	return d
 }
 
 func (d groupDescription) write(w io.Writer) error {
-	err := cli.WriteFacts(w, "Group "+quoteUnusual(d.ID), []cli.Fact{
+	err := cli.WriteFacts(w, "Group "+quoteUnusual(d.ID), append([]cli.Fact{
 		{Name: "Type", Value: d.Type},
 		{Name: "State", Value: d.State},
 		{Name: "Assignor", Value: cmp.Or(quoteUnusual(d.Assignor), "-")},
 		{Name: "Generation", Value: fmt.Sprint(d.Generation)},
 		{Name: "Members", Value: fmt.Sprint(d.MemberCount)},
 		{Name: "Lag", Value: fmt.Sprint(d.Lag)},
-	})
+	}, heldFacts(d.Held)...))
 	if err == nil && len(d.Members) > 0 {
 		fmt.Fprintln(w)
 		err = d.memberRows().Write(w)
@@ -97,22 +101,24 @@ func (d groupDescription) write(w io.Writer) error {
 }
 
 func (d groupDescription) memberRows() *cli.Rows {
-	rows := cli.NewRows("MEMBER", "INSTANCE", "CLIENT", "HOST", "LAG", "ASSIGNMENT")
+	rows := cli.NewRows(withHeld([]string{"MEMBER", "INSTANCE", "CLIENT", "HOST", "LAG", "ASSIGNMENT"}, d.Held > 0, "HELD")...)
 	for _, m := range d.Members {
-		rows.Add(quoteUnusual(m.ID), quoteUnusual(m.InstanceID), quoteUnusual(m.ClientID), m.Host, m.Lag, m.assignmentText())
+		cells := []any{quoteUnusual(m.ID), quoteUnusual(m.InstanceID), quoteUnusual(m.ClientID), m.Host, m.Lag, m.assignmentText()}
+		rows.Add(withHeld[any](cells, d.Held > 0, m.Held)...)
 	}
 	return rows
 }
 
 func (d groupDescription) partitionRows() *cli.Rows {
-	rows := cli.NewRows("TOPIC", "PARTITION", "COMMITTED", "NEXT", "LAG", "OLDEST", "MEMBER")
+	rows := cli.NewRows(withHeld([]string{"TOPIC", "PARTITION", "COMMITTED", "NEXT", "LAG", "OLDEST", "MEMBER"}, d.Held > 0, "HELD")...)
 	for _, p := range d.Partitions {
 		var committed, lag string
 		if p.Committed != nil {
 			committed = fmt.Sprint(*p.Committed)
 			lag = fmt.Sprint(p.Lag)
 		}
-		rows.Add(p.Topic, p.Partition, committed, p.Next, lag, p.oldest(), quoteUnusual(p.MemberID))
+		cells := []any{p.Topic, p.Partition, committed, p.Next, lag, p.oldest(), quoteUnusual(p.MemberID)}
+		rows.Add(withHeld[any](cells, d.Held > 0, p.Held)...)
 	}
 	return rows
 }

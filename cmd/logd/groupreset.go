@@ -84,6 +84,7 @@ type (
 		Committed uint64  `json:"committed_offset"`
 		Next      uint64  `json:"next_offset"`
 		Lag       uint64  `json:"lag_records"`
+		Held      uint64  `json:"held_records,omitempty"`
 	}
 )
 
@@ -91,20 +92,21 @@ func newGroupReset(done *logv1.ResetGroupResponse, isDryRun bool) groupReset {
 	r := groupReset{Name: done.GetName(), IsDryRun: isDryRun, IsNew: done.GetIsNew()}
 	for _, p := range done.GetPartitions() {
 		r.Partitions = append(r.Partitions, resetPartitionJSON{
-			p.GetTopic(), p.GetPartition(), p.Former, p.GetCommitted(), p.GetNext(), p.GetNext() - p.GetCommitted(),
+			p.GetTopic(), p.GetPartition(), p.Former, p.GetCommitted(), p.GetNext(), p.GetNext() - p.GetCommitted() - p.GetHeld() - p.GetHoles(), p.GetHeld(),
 		})
 	}
 	return r
 }
 
 func (r groupReset) write(w io.Writer) error {
-	rows := cli.NewRows("TOPIC", "PARTITION", "OLD", "NEW", "LAG")
+	showsHeld := slices.ContainsFunc(r.Partitions, func(p resetPartitionJSON) bool { return p.Held > 0 })
+	rows := cli.NewRows(withHeld([]string{"TOPIC", "PARTITION", "OLD", "NEW", "LAG"}, showsHeld, "HELD")...)
 	for _, p := range r.Partitions {
 		var former string
 		if p.Former != nil {
 			former = fmt.Sprint(*p.Former)
 		}
-		rows.Add(p.Topic, p.Partition, former, p.Committed, p.Lag)
+		rows.Add(withHeld[any]([]any{p.Topic, p.Partition, former, p.Committed, p.Lag}, showsHeld, p.Held)...)
 	}
 	if err := rows.Write(w); err != nil {
 		return err

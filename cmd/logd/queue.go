@@ -33,7 +33,7 @@ LOST counts the jobs whose records were deleted before they were finished. The o
 count the jobs in the states that 'logd queue jobs -h' explains.
 
 A queue has one row, with the sums of its PARTITIONS. PAUSED is that of the first. With
--partitions each has a row, and a worker that waits for all of them counts in each.`,
+-partitions each has a row, and a worker that waits for all of them counts in each.` + heldHelp,
 		Examples: `queue list
 queue list -topic orders -format json`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
@@ -50,6 +50,7 @@ queue list -topic orders -format json`,
 				if err != nil {
 					return err
 				}
+				defer warnOfHolds(ctx, env, connect, heldTopics(queues...))
 				defer warnOfLoss(env, queues...)
 				return writeQueues(env.Stdout, *format, queues)
 			}
@@ -253,6 +254,7 @@ func (c *consumerCall) showQueue(ctx context.Context, title string, call func(co
 		if err != nil {
 			return err
 		}
+		defer warnOfHolds(ctx, c.env, c.connect, heldTopics(q))
 		defer warnOfLoss(c.env, q)
 		return writeQueue(c.env.Stdout, *c.format, title+" "+c.title(), q)
 	})
@@ -321,7 +323,7 @@ type (
 func newQueueJSON(q *logv1.Queue) queueJSON {
 	s := q.GetSettings()
 	out := queueJSON{
-		consumerJSON: consumerJSON{q.GetTopic(), q.GetName()}, FirstOpen: q.GetFirstOpen(), lagJSON: newLagJSON(q.GetLag(), q.GetLagMs()),
+		consumerJSON: consumerJSON{q.GetTopic(), q.GetName()}, FirstOpen: q.GetFirstOpen(), lagJSON: newLagJSON(q.GetLag(), q.GetLagMs(), q.GetHeld()),
 		InFlight: q.GetInFlight(), Waiting: q.GetWaiting(), Dead: q.GetDead(), Skipped: q.GetSkipped(),
 		Lease: float64(s.GetLeaseMs()) / 1000, MaxAttempts: s.GetMaxAttempts(), MaxInFlight: s.GetMaxInFlight(), ByKey: s.GetByKey(), Paused: s.GetPaused(),
 		RateLimit: s.GetRateLimit(), RatePeriod: float64(s.GetRatePeriodMs()) / 1000, Cron: s.GetCron(), CronZone: s.GetCronZone(),
@@ -347,6 +349,8 @@ func writeQueues(w io.Writer, format cli.Format, queues []*logv1.Queue) error {
 	if showsCounts {
 		header = append(header, "PARTITIONS")
 	}
+	showsHeld := isAnyHeld(queues)
+	header = withHeld(header, showsHeld, "HELD")
 	return cli.WriteList(w, format, queues, newQueueJSON, header, func(s queueJSON) []any {
 		cells := []any{s.Topic, s.Name, s.Lag, s.oldest(), s.InFlight, s.Waiting, s.Dead, s.Paused, s.Skipped}
 		if s.queueJobsJSON != nil {
@@ -355,7 +359,7 @@ func writeQueues(w io.Writer, format cli.Format, queues []*logv1.Queue) error {
 		if showsCounts {
 			cells = append(cells, max(s.Partitions, 1))
 		}
-		return cells
+		return withHeld[any](cells, showsHeld, s.Held)
 	})
 }
 
@@ -382,7 +386,7 @@ func writeQueue(w io.Writer, format cli.Format, title string, q *logv1.Queue) er
 	return cli.WriteFacts(w, title, slices.Concat([]cli.Fact{
 		{Name: "Lag", Value: s.lagText(s.FirstOpen, s.Partitions)},
 		{Name: "Oldest", Value: s.oldest()},
-	}, counts, []cli.Fact{
+	}, heldFacts(s.Held), counts, []cli.Fact{
 		{Name: "In Flight", Value: fmt.Sprintf("%d of at most %d", s.InFlight, s.MaxInFlight)},
 		{Name: "Waiting Workers", Value: fmt.Sprint(s.Waiting)},
 		{Name: "Dead Letters", Value: fmt.Sprintf("%d so far, in topic %s", s.Dead, s.Topic+record.DeadSuffix)},

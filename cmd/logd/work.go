@@ -73,6 +73,7 @@ work -topic orders -queue thumbnails -max-time 5m -give-up-code 65 -- python3 re
 				if cli.IsSet(fs, "backoff") {
 					o.Backoff = max(o.Backoff, 1) // 0 would mean the queue's
 				}
+				defer watchHolds(ctx, env, connect, *topic, longHold)()
 				return worker.Run(ctx, connect, o)
 			}
 		},

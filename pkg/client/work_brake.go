@@ -131,6 +131,6 @@ func (s *streak) finishedJobs(ctx context.Context, q *Queue) (least, most int64,
 	info, errQueue := q.Describe(ctx)
 	after, errAfter := topic.Describe(ctx)
 	s.maxAttempts.Store(info.GetSettings().GetMaxAttempts())
-	others := int64(info.GetLag() + info.GetDead() + info.GetSkipped())
+	others := int64(info.GetLag() + info.GetHeld() + info.GetDead() + info.GetSkipped())
 	return int64(before.GetNext()) - others, int64(after.GetNext()) - others, cmp.Or(errBefore, errQueue, errAfter)
 }

@@ -22,7 +22,8 @@ func (p *Proxy) consumersForPage(ctx context.Context) (all []adminpage.Consumer,
 		for _, c := range page.GetCursors() {
 			if !adminpage.IsRedrive(c.GetTopic(), c.GetName()) {
 				all = append(all, adminpage.Consumer{
-					Topic: c.GetTopic(), Name: c.GetName(), Partitions: int(c.GetPartitions()), Lag: c.GetLag(), Age: time.Duration(c.GetLagMs()) * time.Millisecond,
+					Topic: c.GetTopic(), Name: c.GetName(), Partitions: int(c.GetPartitions()),
+					Lag: c.GetLag(), Held: c.GetHeld(), Age: time.Duration(c.GetLagMs()) * time.Millisecond,
 				})
 			}
 			req.AfterTopic = c.GetTopic()
@@ -39,7 +40,7 @@ func (p *Proxy) consumersForPage(ctx context.Context) (all []adminpage.Consumer,
 		for _, q := range page.GetQueues() {
 			all = append(all, adminpage.Consumer{
 				Topic: q.GetTopic(), Name: q.GetName(), Partitions: int(q.GetPartitions()), Queue: true, Paused: q.GetSettings().GetPaused(),
-				Lag: q.GetLag(), Age: time.Duration(q.GetLagMs()) * time.Millisecond, Dead: q.GetDead(), Skipped: q.GetSkipped(),
+				Lag: q.GetLag(), Held: q.GetHeld(), Age: time.Duration(q.GetLagMs()) * time.Millisecond, Dead: q.GetDead(), Skipped: q.GetSkipped(),
 				FromLeader: true, InFlight: int(q.GetInFlight()), Waiting: int(q.GetWaiting()), Jobs: jobsForPage(q.GetJobs()),
 			})
 			req.AfterTopic = q.GetTopic()

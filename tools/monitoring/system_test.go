@@ -73,6 +73,7 @@ var mayBeEmpty = map[string]string{
 	"logd_mirror_stopped_topics":                       "this test has no mirror",
 
 	"logd_kafka_group_lag_records":                   "this test has no Kafka client",
+	"logd_kafka_group_held_records":                  "this test has no Kafka client",
 	"logd_kafka_group_members":                       "this test has no Kafka client",
 	"logd_kafka_group_generation":                    "this test has no Kafka client",
 	"logd_kafka_group_rebalancing":                   "this test has no Kafka client",

@@ -15,7 +15,7 @@ func (s *Surveyor) measureAge(c *surveyedConsumer, now time.Time) {
 		return
 	}
 	then := now.Round(0).Add(farAhead)
-	if lag, err := s.Catalog.Consumers.Lag(c.Consumer, then); err == nil {
+	if lag, err := s.Catalog.Consumers.WholeLag(c.Consumer, then); err == nil {
 		c.since = then.Add(-lag.Age)
 		c.isExact = true
 	}

@@ -19,12 +19,13 @@ import (
 const (
 	// At most maxNamed consumers are named in metrics, with series of their own. They are chosen in this order: up to
 	// maxOldest with the oldest unfinished records, up to maxFailing with the newest dead letters, up to maxLosing
-	// that have lost jobs most recently, and then the first by name.
+	// that have lost jobs most recently, up to maxHeld that a transaction has held longest, and then the first by name.
 	maxNamed   = 50
 	maxOldest  = adminpage.ConsumersShown
 	maxFailing = 20
 	maxLosing  = 10
-	// minNamedAge is how old a consumer's lag must be before the consumer is chosen for its lag. This threshold keeps
+	maxHeld    = 10
+	// minNamedAge is how old a consumer's lag or its hold must be before the consumer is chosen for that. This threshold keeps
 	// the set of series stable in a healthy cluster.
 	minNamedAge = time.Minute
 	// maxExactAges is for how many topics one survey reads a record to rank them. The others go by the index, which may make
@@ -48,7 +49,8 @@ type ConsumerCatalog struct {
 		Of(topic string) []*machine.Consumer
 		QueuesOf(topic string) []*machine.Consumer
 		GroupsFrom(name string) iter.Seq[catalog.KafkaGroup]
-		Lag(*machine.Consumer, time.Time) (catalog.Lag, error) // reads a record
+		Backlog(t catalog.Topic, c *machine.Consumer, lowest record.Offset) (first record.Offset, _ catalog.Lag)
+		WholeLag(*machine.Consumer, time.Time) (catalog.Lag, error) // reads a record
 	}
 }
 
@@ -69,11 +71,12 @@ type consumerStats struct {
 type surveyedConsumer struct {
 	*machine.Consumer
 	consumerStats
-	first    record.Offset // the offset of its first readable, unfinished record
-	lastDead time.Time     // when a survey last found more dead letters; zero: never
-	lastLoss time.Time     // see LossWatch.LastLoss
-	since    time.Time     // when its lag began; zero: unknown
-	isExact  bool          // since is from the record, and not from the index
+	first     record.Offset // the offset of its first readable, unfinished record
+	lastDead  time.Time     // when a survey last found more dead letters; zero: never
+	lastLoss  time.Time     // see LossWatch.LastLoss
+	since     time.Time     // when its lag began; zero: unknown
+	heldSince time.Time     // when a survey first found it held at this offset; zero: it is not held
+	isExact   bool          // since is from the record, and not from the index
 }
 
 // survey describes all cursors and queues of one moment. It is immutable once published.
@@ -94,6 +97,7 @@ func (s *Surveyor) measure(ctx context.Context, now time.Time) *survey {
 	all := make([]*surveyedConsumer, 0, len(s.topics))
 	failing := newRanking(maxFailing, func(a, b *surveyedConsumer) int { return thenByName(b.lastDead.Compare(a.lastDead), a, b) })
 	losing := newRanking(maxLosing, func(a, b *surveyedConsumer) int { return thenByName(b.lastLoss.Compare(a.lastLoss), a, b) })
+	held := newRanking(maxHeld, func(a, b *surveyedConsumer) int { return thenByName(a.heldSince.Compare(b.heldSince), a, b) })
 	first := newRanking(maxNamed, func(a, b *surveyedConsumer) int { return thenByName(0, a, b) })
 	for _, consumers := range s.topics {
 		for _, c := range consumers {
@@ -116,12 +120,15 @@ func (s *Surveyor) measure(ctx context.Context, now time.Time) *survey {
 			if c.Queue && c.skipped > 0 || !c.lastLoss.IsZero() {
 				losing.add(c)
 			}
+			if c.Held > 0 && now.Sub(c.heldSince) >= minNamedAge {
+				held.add(c)
+			}
 		}
 	}
 	oldest := s.oldest(s.topics, now)
 	late := filter(oldest, func(c *surveyedConsumer) bool { return c.ageAt(now) >= minNamedAge })
 	v.oldest = s.copyWithAges(oldest, now)
-	v.named = s.copyWithAges(firstOf(union(late, failing.best, losing.best, first.best), maxNamed), now)
+	v.named = s.copyWithAges(firstOf(union(late, failing.best, losing.best, held.best, first.best), maxNamed), now)
 	for _, c := range slices.Concat(v.oldest, v.named) {
 		v.total.Age = max(v.total.Age, c.Age)
 	}
@@ -136,7 +143,7 @@ func (c *surveyedConsumer) isRedrive() bool { return !c.Queue && adminpage.IsRed
 func (s *Surveyor) measureQueue(c *surveyedConsumer) {
 	c.Activity = s.Activity(c.Consumer)
 	c.lastLoss = s.LastLoss(c.Consumer.Consumer)
-	c.jobs = s.Counts(c.Consumer, c.Records)
+	c.jobs = s.Counts(c.Consumer, c.Lag)
 }
 
 func (v *survey) add(f *consumerStats) {
@@ -147,6 +154,7 @@ func (v *survey) add(f *consumerStats) {
 // add adds the counts of f, and leaves the age.
 func (c *consumerStats) add(f *consumerStats) {
 	c.Records += f.Records
+	c.Held += f.Held
 	c.InFlight += f.InFlight
 	c.Waiting += f.Waiting
 	c.dead += f.dead
@@ -193,6 +201,10 @@ func (s *Surveyor) refreshTopic(name string, now, noticed time.Time) error {
 		earlier[c.Consumer.Consumer] = c
 	}
 	for _, c := range consumers {
+		if c.Held > 0 {
+			c.heldSince = now
+			s.agenda.Again(name) // the transaction may end in another partition
+		}
 		c.inherit(earlier[c.Consumer.Consumer], &t, noticed)
 		if c.JobRows > 0 {
 			s.measureAge(c, now) // here the topics come in the order of the index
@@ -217,6 +229,9 @@ func (c *surveyedConsumer) inherit(was *surveyedConsumer, t *catalog.Topic, noti
 	} else if c.dead > 0 {
 		c.lastDead = noticed
 	}
+	if isSame && c.Held > 0 && was.Held > 0 && was.HeldFrom == c.HeldFrom {
+		c.heldSince = was.heldSince
+	}
 	// A job may age from its due time, and compaction may remove the first record.
 	goesByOffset := isSame && c.JobRows+was.JobRows == 0 && !t.AllowsHoles()
 	if goesByOffset && was.first == c.first && c.Records > 0 {
@@ -225,7 +240,7 @@ func (c *surveyedConsumer) inherit(was *surveyedConsumer, t *catalog.Topic, noti
 	}
 }
 
-// count sets the unfinished and the skipped records of the consumers of one topic, and sorts the consumers
+// count sets the unfinished, the held and the skipped records of the consumers of one topic, and sorts the consumers
 // that are furthest behind to the front.
 func (s *Surveyor) count(t catalog.Topic, consumers []*surveyedConsumer) error {
 	if !slices.ContainsFunc(consumers, func(c *surveyedConsumer) bool { return c.FirstOpen() < t.Next }) {
@@ -238,7 +253,10 @@ func (s *Surveyor) count(t catalog.Topic, consumers []*surveyedConsumer) error {
 			// Pinned jobs lie below the floor and can still run. They would otherwise count as lost.
 			lowest = t.Pins.From
 		}
-		c.first, c.Records = t.Unfinished(c.Consumer, lowest, t.Next)
+		c.first, c.Lag = s.Catalog.Consumers.Backlog(t, c.Consumer, lowest)
+		if c.Records == 0 { // a held consumer is not the slowest
+			c.first = t.Next
+		}
 		c.skipped += gone(c.Consumer, &t, lowest)
 	}
 	slices.SortStableFunc(consumers, func(a, b *surveyedConsumer) int { return cmp.Compare(a.first, b.first) })

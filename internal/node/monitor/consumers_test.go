@@ -33,6 +33,8 @@ type fakeCatalog struct {
 	disk     chan struct{} // unless nil, reads wait for it
 	now      time.Time     // of the offset 1000
 	byTopic  map[string][]*machine.Consumer
+
+	heldTopic string // its consumers stand at an open record
 }
 
 func (e *fakeCatalog) ChangedSince(catalog.Bookmark, catalog.Scope) ([]string, catalog.Bookmark, bool) {
@@ -81,7 +83,15 @@ func (e *fakeCatalog) Lowest(catalog.Topic) (record.Offset, error) {
 	return 100 + e.deleted, nil
 }
 
-func (e *fakeCatalog) Lag(c *machine.Consumer, now time.Time) (catalog.Lag, error) {
+func (e *fakeCatalog) Backlog(t catalog.Topic, c *machine.Consumer, lowest record.Offset) (record.Offset, catalog.Lag) {
+	if e.heldTopic == c.Topic {
+		return c.Next, catalog.Lag{Held: uint64(t.Next - c.Next), HeldFrom: c.Next}
+	}
+	first, n := t.Unfinished(c, lowest, t.Next)
+	return first, catalog.Lag{Records: n}
+}
+
+func (e *fakeCatalog) WholeLag(c *machine.Consumer, now time.Time) (catalog.Lag, error) {
 	e.lags++
 	e.reads++
 	first, n := c.Unfinished(100, 1000)
@@ -101,7 +111,7 @@ func (e *fakeCatalog) surveyor() *Surveyor {
 	e.now = time.Now()
 	return &Surveyor{
 		Catalog: ConsumerCatalog{e, e, e}, Clock: time.Now, Activity: func(*machine.Consumer) dispatch.Activity { return dispatch.Activity{} },
-		Counts: func(*machine.Consumer, uint64) jobs.Counts { return jobs.Counts{} }, LastLoss: new(LossWatch).LastLoss,
+		Counts: func(*machine.Consumer, catalog.Lag) jobs.Counts { return jobs.Counts{} }, LastLoss: new(LossWatch).LastLoss,
 	}
 }
 
@@ -129,6 +139,28 @@ func TestASurveyNamesTheWorstOfManyWithFewReads(t *testing.T) {
 		require.Equal(t, consumerStats{Lag: catalog.Lag{Records: 30_000 + 10 + 500 + 900 + 1, Age: 900 * time.Second}, skipped: 30}, v.total)
 		require.EqualValues(t, 900, v.maxLag)
 		require.Less(t, e.reads, 700)
+	})
+}
+
+func TestAHeldConsumerIsNamedButNotBehind(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		e := fakeCatalog{heldTopic: "z"}
+		for i := range 2 * maxNamed {
+			e.add("a", fmt.Sprint("c", i), false, 1000)
+		}
+		e.add("z", "held", false, 200).Committed.IsLast = true
+		s := e.surveyor()
+		v := s.survey()
+		require.Equal(t, catalog.Lag{Held: 800}, v.total.Lag)
+		require.Equal(t, []groupLag{{groupTopic{"held", "z"}, 0, 800}}, v.groups.lags)
+		require.NotEqual(t, "held", v.named[0].Name, "each reader of a running producer is held for a moment")
+
+		e.changed = []string{}
+		time.Sleep(minNamedAge)
+		require.Equal(t, "held", s.survey().named[0].Name)
+		e.heldTopic = ""
+		v = s.survey()
+		require.Equal(t, []uint64{800, 0}, []uint64{v.total.Records, v.total.Held}, "the transaction has ended in another partition")
 	})
 }
 

@@ -23,7 +23,7 @@ type groupTopic struct{ group, topic string }
 
 type groupLag struct {
 	groupTopic
-	records uint64
+	records, held uint64
 }
 
 // groupSurvey is the part of a survey about Kafka's groups.
@@ -59,18 +59,19 @@ func (s *Surveyor) surveyGroups(all []*surveyedConsumer) (v groupSurvey) {
 
 // sumLags returns the highest lags of a group in a topic, and the sum of the others.
 func sumLags(all []*surveyedConsumer, isGroup map[string]bool) (_ []groupLag, rest uint64) {
-	sums := map[groupTopic]uint64{}
+	sums := map[groupTopic]groupLag{}
 	for _, c := range all {
 		if !c.Queue && isGroup[c.Name] {
-			sums[groupTopic{c.Name, record.BaseTopic(c.Topic)}] += c.Records
+			key := groupTopic{c.Name, record.BaseTopic(c.Topic)}
+			sums[key] = groupLag{key, sums[key].records + c.Records, sums[key].held + c.Held}
 		}
 	}
 	highest := newRanking(maxGroupLags, func(a, b groupLag) int {
-		return cmp.Or(cmp.Compare(b.records, a.records), strings.Compare(a.group, b.group), strings.Compare(a.topic, b.topic))
+		return cmp.Or(cmp.Compare(b.records+b.held, a.records+a.held), strings.Compare(a.group, b.group), strings.Compare(a.topic, b.topic))
 	})
-	for key, records := range sums {
-		highest.add(groupLag{key, records})
-		rest += records
+	for _, lag := range sums {
+		highest.add(lag)
+		rest += lag.records
 	}
 	for _, lag := range highest.best {
 		rest -= lag.records
@@ -91,13 +92,14 @@ type groupMetrics struct {
 	descs
 	surveyor *Surveyor
 
-	lag, unnamedLag, members, generation, rebalancing *prometheus.Desc
+	lag, held, unnamedLag, members, generation, rebalancing *prometheus.Desc
 }
 
 // GroupMetrics returns the metrics that name Kafka's groups.
 func GroupMetrics(s *Surveyor) prometheus.Collector {
 	m := &groupMetrics{surveyor: s}
-	m.lag = m.add("logd_kafka_group_lag_records", "Uncommitted records of the group, in all partitions of the topic in which it has committed.", "group", "topic")
+	m.lag = m.add("logd_kafka_group_lag_records", "Readable records that the group has not committed, in all partitions of the topic in which it has committed.", "group", "topic")
+	m.held = m.add("logd_kafka_group_held_records", "Further records of those partitions, which are open or wait behind an open one.", "group", "topic")
 	m.unnamedLag = m.add("logd_kafka_unnamed_lag_records", "Uncommitted records of the groups and topics that have no series of their own.")
 	m.members = m.add("logd_kafka_group_members", "Members of the group.", "group")
 	m.generation = m.add("logd_kafka_group_generation", "Generation or epoch of the group. Each rebalance raises it.", "group")
@@ -118,6 +120,7 @@ func (m *groupMetrics) Collect(ch chan<- prometheus.Metric) {
 	gauge(ch, m.unnamedLag, float64(v.unnamedLag))
 	for _, lag := range v.lags {
 		gauge(ch, m.lag, float64(lag.records), lag.group, lag.topic)
+		gauge(ch, m.held, float64(lag.held), lag.group, lag.topic)
 	}
 	for _, g := range v.named {
 		gauge(ch, m.members, float64(g.MemberCount), g.Name)

@@ -34,7 +34,7 @@ func TestGroupsHaveWholeLagsAndBoundedSeries(t *testing.T) {
 
 		v := e.surveyor().survey().groups
 		require.Len(t, v.lags, maxGroupLags)
-		require.Equal(t, []groupLag{{groupTopic{"restored", "orders"}, 3000}, {groupTopic{"g0", "views"}, 1}}, v.lags[:2])
+		require.Equal(t, []groupLag{{groupTopic{"restored", "orders"}, 3000, 0}, {groupTopic{"g0", "views"}, 1, 0}}, v.lags[:2])
 		require.EqualValues(t, 501, v.unnamedLag)
 		require.Len(t, v.named, maxNamedGroups)
 		require.Equal(t, []string{"g7", "g1498"}, []string{v.named[0].Name, v.named[1].Name})

@@ -148,7 +148,7 @@ type consumerMetrics struct {
 
 	count, allLag, worstLag, worstAge, allSkipped, allDead, allInFlight, allWaiting *prometheus.Desc
 	lag, age, skipped, dead, lastDead, inFlight, waiting                            *prometheus.Desc
-	allJobs, allLost, jobs, lastLoss, surveyAge                                     *prometheus.Desc
+	allJobs, allLost, allHeld, jobs, held, lastLoss, surveyAge                      *prometheus.Desc
 }
 
 // ConsumerMetrics returns the metrics of the cursors and queues.
@@ -156,9 +156,10 @@ func ConsumerMetrics(s *Surveyor) prometheus.Collector {
 	m := &consumerMetrics{surveyor: s}
 	m.surveyAge = m.add("logd_consumers_survey_age_seconds", "Age of the figures of cursors, queues and Kafka groups. Until there are any, how long their first survey has run.")
 	m.count = m.add("logd_consumers", "Cursors and queues.", "kind")
-	m.allLag = m.add("logd_consumers_lag_records", "Unfinished records of all cursors and queues together.")
+	m.allLag = m.add("logd_consumers_lag_records", "Readable records that are not finished, of all cursors and queues together.")
+	m.allHeld = m.add("logd_consumers_held_records", "Held records of all cursors and queues together.")
 	m.worstLag = m.add("logd_consumers_max_lag_records", "Unfinished records of the cursor or queue that is furthest behind.")
-	m.worstAge = m.add("logd_consumers_max_lag_seconds", "Age of the oldest record that a cursor or a queue has not finished.")
+	m.worstAge = m.add("logd_consumers_max_lag_seconds", "Age of the oldest readable record that a cursor or a queue has not finished.")
 	m.allSkipped = m.add("logd_consumers_skipped_records", "Skipped records of all cursors and queues together.")
 	m.allDead = m.add("logd_consumers_dead_letters", "Dead letters of all existing queues since their creation.")
 	m.allInFlight = m.add("logd_consumers_in_flight_records", "Records in flight in all queues; 0 on a follower.")
@@ -168,7 +169,8 @@ func ConsumerMetrics(s *Surveyor) prometheus.Collector {
 	m.jobs = m.add("logd_consumer_jobs", "Jobs of the queue by state.", "topic", "kind", "consumer", "state")
 	named := func(name, help string) *prometheus.Desc { return m.add(name, help, "topic", "kind", "consumer") }
 	m.lag = named("logd_consumer_lag_records", "Readable records that the cursor or queue has not finished, including jobs that are not due.")
-	m.age = named("logd_consumer_lag_seconds", "Age of the oldest record that the cursor or queue has not finished. A scheduled job ages from its due time.")
+	m.held = named("logd_consumer_held_records", "Records that the cursor or queue cannot read yet, since they are open or wait behind an open one. They count in no lag and no state of jobs.")
+	m.age = named("logd_consumer_lag_seconds", "Age of the oldest readable record that the cursor or queue has not finished. A scheduled job ages from its due time.")
 	m.skipped = named("logd_consumer_skipped_records", "Records that retention deleted unfinished. A cursor's count resets at its next commit.")
 	m.dead = named("logd_consumer_dead_letters_total", "Dead letters of the queue since its creation.")
 	m.lastDead = named("logd_consumer_last_dead_letter_timestamp_seconds", "Unix time when this process last saw a new dead letter of the queue; 0: never.")
@@ -191,6 +193,7 @@ func (m *consumerMetrics) Collect(ch chan<- prometheus.Metric) {
 	gauge(ch, m.count, float64(v.cursors), "cursor")
 	gauge(ch, m.count, float64(v.queues), "queue")
 	gauge(ch, m.allLag, float64(v.total.Records))
+	gauge(ch, m.allHeld, float64(v.total.Held))
 	gauge(ch, m.worstLag, float64(v.maxLag))
 	gauge(ch, m.worstAge, v.total.Age.Seconds())
 	gauge(ch, m.allSkipped, float64(v.total.skipped))
@@ -202,6 +205,7 @@ func (m *consumerMetrics) Collect(ch chan<- prometheus.Metric) {
 	for _, c := range v.named {
 		labels := []string{m.surveyor.Catalog.Topics.ShownName(c.Topic), c.Kind(), c.Name}
 		gauge(ch, m.lag, float64(c.Records), labels...)
+		gauge(ch, m.held, float64(c.Held), labels...)
 		gauge(ch, m.age, c.Age.Seconds(), labels...)
 		gauge(ch, m.skipped, float64(c.skipped), labels...)
 		if c.Queue {

@@ -33,7 +33,7 @@ type Surveyor struct {
 	View     func() replica.View
 	Catalog  ConsumerCatalog
 	Activity func(*machine.Consumer) dispatch.Activity
-	Counts   func(c *machine.Consumer, lag uint64) jobs.Counts
+	Counts   func(c *machine.Consumer, lag catalog.Lag) jobs.Counts
 	LastLoss func(record.Consumer) time.Time
 	Clock    func() time.Time // the clock that timestamps records
 
@@ -134,7 +134,7 @@ func (s *Surveyor) ForPage(context.Context) (shown []adminpage.Consumer, _ error
 	for _, c := range v.shown {
 		shown = append(shown, adminpage.Consumer{
 			Topic: c.Topic, Name: c.Name, Partitions: c.partitions, Queue: c.Queue, Paused: c.isPaused,
-			Lag: c.Records, Age: c.Age, Dead: c.dead, Skipped: c.skipped,
+			Lag: c.Records, Held: c.Held, Age: c.Age, Dead: c.dead, Skipped: c.skipped,
 			FromLeader: view.IsLeader, InFlight: c.InFlight, Waiting: c.Waiting,
 			Jobs: &adminpage.Jobs{Ready: c.jobs[jobs.Ready], Scheduled: c.jobs[jobs.Scheduled], Delayed: c.jobs[jobs.Delayed], Blocked: c.jobs[jobs.Blocked], Dead: c.jobs[jobs.Dead]},
 		})

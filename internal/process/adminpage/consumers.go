@@ -24,6 +24,7 @@ type Consumer struct {
 	Partitions    int // if above 1, the figures are the sums of so many
 	Queue, Paused bool
 	Lag           uint64        // records
+	Held          uint64        // further records, which wait for a transaction
 	Age           time.Duration // the age of the oldest unfinished record
 	Dead, Skipped uint64
 	// FromLeader says that InFlight and Waiting are known.
@@ -56,7 +57,7 @@ func (t *Topics) listConsumers(ctx context.Context) rows {
 	}
 	slices.SortStableFunc(all, func(a, b Consumer) int { // by whole seconds, so that healthy rows keep their order
 		return cmp.Or(cmp.Compare(b.Age/time.Second, a.Age/time.Second), cmp.Compare(b.Skipped, a.Skipped), cmp.Compare(b.Dead, a.Dead),
-			record.CompareTopics(a.Topic, b.Topic), cmp.Compare(a.Name, b.Name))
+			cmp.Compare(b.Held, a.Held), record.CompareTopics(a.Topic, b.Topic), cmp.Compare(a.Name, b.Name))
 	})
 	for _, c := range all[:min(len(all), ConsumersShown)] {
 		r.rows = append(r.rows, c.row())
@@ -89,12 +90,16 @@ func (c *Consumer) row() Row {
 	if c.Queue && c.Skipped > 0 {
 		lost.Tone = Warn
 	}
+	lag := Cell{Text: strconv.FormatUint(c.Lag, 10)}
+	if c.Held > 0 {
+		lag.Text += fmt.Sprintf(" (and %d held)", c.Held)
+	}
 	topic := c.Topic
 	if c.Partitions > 1 {
 		topic += fmt.Sprintf(" (sum of %d partitions)", c.Partitions)
 	}
 	return Row{Key: key, Cells: []Cell{
-		{Text: c.Name}, {Text: topic}, kind, {Text: strconv.FormatUint(c.Lag, 10)}, age,
+		{Text: c.Name}, {Text: topic}, kind, lag, age,
 		count(jobs.Ready, hasJobs), count(jobs.Scheduled, hasJobs), count(jobs.Delayed, hasJobs), count(jobs.Blocked, hasJobs),
 		count(uint64(c.InFlight), c.FromLeader), count(uint64(c.Waiting), c.FromLeader), count(jobs.Dead, hasJobs), count(c.Dead, true), lost,
 	}}
@@ -104,6 +109,7 @@ func consumersTable(r rows) Table {
 	return Table{
 		ID: "consumers", Caption: "Cursors and queues", Rows: r.rows, Empty: r.empty,
 		Note: fmt.Sprintf("These are the %d with the oldest unfinished records; logd cursor list and logd queue list show all, and with -partitions each partition. "+
+			"Held records wait for an open Kafka transaction, which logd transaction list names. "+
 			"Retention deleted the lost jobs before they were finished. Only the leader reports records in flight and waiting workers.", ConsumersShown),
 		Columns: []Column{
 			{Name: "Name"}, {Name: "Topic"}, {Name: "Kind"}, {Name: "Lag in records", Numeric: true}, {Name: "Lag in time", Numeric: true},

@@ -90,7 +90,7 @@ func TestConsumersAreShownByTheAgeOfTheirLag(t *testing.T) {
 				return nil, errors.New("no leader")
 			}
 			return append(make([]adminpage.Consumer, 30),
-				adminpage.Consumer{Topic: "a", Name: "c", Lag: 9, Age: time.Minute},
+				adminpage.Consumer{Topic: "a", Name: "c", Lag: 9, Held: 2, Age: time.Minute},
 				adminpage.Consumer{Topic: "b", Name: "q", Queue: true, Paused: true, Lag: 1, Age: time.Hour, Dead: 2, Skipped: 3,
 					Jobs: &adminpage.Jobs{Ready: 4, Scheduled: 5, Delayed: 6, Blocked: 7, Dead: 8}}), nil
 		})
@@ -98,7 +98,7 @@ func TestConsumersAreShownByTheAgeOfTheirLag(t *testing.T) {
 		rows := topics.Tables()[1].Rows
 		require.Len(t, rows, 20)
 		require.Equal(t, "q|b|paused queue|1|1h0m0s (behind)|4|5|6|7|–|–|8|2|3", rowText(rows[0]))
-		require.Equal(t, "c|a|cursor|9|1m0s|–|–|–|–|–|–|–|–|–", rowText(rows[1]))
+		require.Equal(t, "c|a|cursor|9 (and 2 held)|1m0s|–|–|–|–|–|–|–|–|–", rowText(rows[1]))
 		time.Sleep(time.Hour)
 		require.Contains(t, topics.Tables()[1].Empty, "cannot be listed: no leader")
 	})

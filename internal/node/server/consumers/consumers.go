@@ -102,7 +102,11 @@ type consumerState struct {
 
 // stateOf returns c with its current activity and lag. If it returns an error, the lag or the age of the lag is 0.
 func (s *Service) stateOf(c *machine.Consumer, shownTopic string, now time.Time) (consumerState, error) {
-	lag, err := s.Catalog.Consumers.Lag(c, now)
+	lagOf := s.Catalog.Consumers.Lag
+	if record.BaseTopic(shownTopic) == shownTopic {
+		lagOf = s.Catalog.Consumers.WholeLag
+	}
+	lag, err := lagOf(c, now)
 	return consumerState{c, s.Replica.Consumers().Activity(c), lag, shownTopic, nil}, err
 }
 
@@ -129,6 +133,7 @@ func (s *Service) sumAt(all []*machine.Consumer, topic string, now time.Time) (s
 		sum.InFlight += state.InFlight
 		sum.Waiting += state.Waiting
 		sum.lag.Records += state.lag.Records
+		sum.lag.Held += state.lag.Held
 		sum.lag.Gone += state.lag.Gone
 		sum.lag.Age = max(sum.lag.Age, state.lag.Age)
 	}

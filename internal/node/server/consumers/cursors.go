@@ -171,7 +171,7 @@ func (c consumerState) asCursor() *logv1.Cursor {
 	}
 	return &logv1.Cursor{
 		Topic: c.shownTopic, Name: c.Name, Next: uint64(next), Lag: c.lag.Records, LagMs: uint64(c.lag.Age.Milliseconds()), Owned: c.Owned,
-		Partitions: uint32(len(c.partitions)),
+		Partitions: uint32(len(c.partitions)), Held: c.lag.Held,
 	}
 }
 

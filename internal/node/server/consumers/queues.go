@@ -130,7 +130,7 @@ func (s *Service) describeQueue(c consumerState) *logv1.Queue {
 	var n jobs.Counts
 	var dead, skipped uint64
 	for _, part := range parts {
-		for state, count := range s.Replica.Consumers().Counts(part.Consumer, part.lag.Records) {
+		for state, count := range s.Replica.Consumers().Counts(part.Consumer, part.lag) {
 			n[state] += count
 		}
 		dead += part.Dead
@@ -138,7 +138,7 @@ func (s *Service) describeQueue(c consumerState) *logv1.Queue {
 	}
 	q := &logv1.Queue{
 		Topic: c.shownTopic, Name: c.Name, Settings: apiconf.QueueSettings(c.QueueConfig),
-		Partitions: uint32(len(c.partitions)), Lag: c.lag.Records, LagMs: uint64(c.lag.Age.Milliseconds()),
+		Partitions: uint32(len(c.partitions)), Lag: c.lag.Records, LagMs: uint64(c.lag.Age.Milliseconds()), Held: c.lag.Held,
 		InFlight: uint32(c.InFlight), Waiting: uint32(c.IdleWorkers()), Dead: dead, Skipped: skipped + c.lag.Gone,
 		Jobs: &logv1.JobCounts{
 			Ready: n[jobs.Ready], Scheduled: n[jobs.Scheduled], Delayed: n[jobs.Delayed], Leased: n[jobs.Leased], Blocked: n[jobs.Blocked], Dead: n[jobs.Dead],

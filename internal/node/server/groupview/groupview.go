@@ -130,7 +130,9 @@ func (s *Service) page(read readings, req *logv1.DescribeGroupRequest) (page []*
 			return page, true
 		}
 		r := read[p]
-		described := &logv1.GroupPartition{Topic: p.topic, Partition: uint32(p.number), Next: uint64(r.next), Lag: r.lag, MemberId: r.memberID}
+		described := &logv1.GroupPartition{
+			Topic: p.topic, Partition: uint32(p.number), Next: uint64(r.next), Lag: r.lag.Records, Held: r.lag.Held, MemberId: r.memberID,
+		}
 		if r.cursor != nil {
 			described.Committed = new(uint64(r.cursor.Next))
 			lag, _ := s.Catalog.Consumers.Lag(r.cursor, now) // no age if retention has just removed the record
@@ -154,7 +156,8 @@ func summarize(g catalog.KafkaGroup, read readings) *logv1.Group {
 		ProtocolType: asText(g.ProtocolType), Assignor: asText(g.Protocol), Generation: g.Generation, MemberCount: uint32(len(g.Members)),
 	}
 	for _, r := range read {
-		summary.Lag += r.lag
+		summary.Lag += r.lag.Records
+		summary.Held += r.lag.Held
 	}
 	return summary
 }

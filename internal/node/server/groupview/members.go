@@ -22,10 +22,11 @@ func (s *scope) addMembers(read readings, g catalog.KafkaGroup) (members []*logv
 		}
 		for _, p := range partitions {
 			r := read[p]
-			r.next = s.find(p).next
+			r.next = s.find(p).Next
 			r.memberID = described.Id
 			read[p] = r
-			described.Lag += r.lag
+			described.Lag += r.lag.Records
+			described.Held += r.lag.Held
 		}
 		members = append(members, described)
 	}

@@ -34,17 +34,16 @@ func sortedKeys[V any](m map[partition]V) []partition {
 type reading struct {
 	cursor   *machine.Consumer // nil: it has not committed
 	next     record.Offset
-	lag      uint64
+	lag      catalog.Lag // without an age
 	memberID string
 }
 
 type readings map[partition]reading
 
-// span is the offsets of a partition's records.
+// span is a partition with its lowest offset.
 type span struct {
+	catalog.Topic
 	lowest record.Offset
-	next   record.Offset
-	past   *machine.Past
 }
 
 // scope is the partitions that one call covers. It looks each up once, however many groups read it.
@@ -76,7 +75,7 @@ func (s *scope) find(p partition) *span {
 	}
 	if s.covers(p) {
 		lowest, _ := s.catalog.Records.EstimateLowest(t) // zero if the index is corrupt, which has an alarm of its own
-		found = &span{lowest, t.Next, t.Past}
+		found = &span{t, lowest}
 	}
 	s.spans[p] = found
 	return found
@@ -88,8 +87,8 @@ func (s *scope) committed(cursors []*machine.Consumer) readings {
 	for _, c := range cursors {
 		p := partitionOf(c.Topic)
 		if found := s.find(p); found != nil {
-			next := max(found.next, c.Next) // the span may be older than the cursor
-			_, lag := (&machine.Topic{Past: found.past}).Unfinished(c, found.lowest, next)
+			next := max(found.Next, c.Next) // the span may be older than the cursor
+			_, lag := s.catalog.Consumers.Backlog(found.Topic, c, found.lowest)
 			read[p] = reading{cursor: c, next: next, lag: lag}
 		}
 	}

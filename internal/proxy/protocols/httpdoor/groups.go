@@ -21,6 +21,7 @@ type (
 		Generation   uint32 `json:"generation"`
 		MemberCount  uint32 `json:"member_count"`
 		Lag          uint64 `json:"lag"`
+		Held         uint64 `json:"held,omitempty"`
 	}
 	groupMemberJSON struct {
 		ID             string                `json:"id"`
@@ -29,6 +30,7 @@ type (
 		Host           string                `json:"host"`
 		PartitionCount uint32                `json:"partition_count"`
 		Lag            uint64                `json:"lag"`
+		Held           uint64                `json:"held,omitempty"`
 		Assignments    []groupAssignmentJSON `json:"assignments"`
 		IsOpaque       bool                  `json:"opaque_assignment,omitempty"`
 	}
@@ -43,6 +45,7 @@ type (
 		Next      uint64  `json:"next_offset"`
 		Lag       uint64  `json:"lag"`
 		LagMs     uint64  `json:"lag_ms"`
+		Held      uint64  `json:"held,omitempty"`
 		MemberID  string  `json:"member_id,omitempty"`
 	}
 	resetPartitionJSON struct {
@@ -51,26 +54,32 @@ type (
 		Former    *uint64 `json:"former_offset,omitempty"`
 		Committed uint64  `json:"committed_offset"`
 		Next      uint64  `json:"next_offset"`
+		Held      uint64  `json:"held,omitempty"`
+		Holes     uint64  `json:"holes,omitempty"`
 	}
 )
 
 func groupToJSON(g *logv1.Group) groupJSON {
-	return groupJSON{g.GetName(), g.GetId(), g.GetType(), g.GetState(), g.GetProtocolType(), g.GetAssignor(), g.GetGeneration(), g.GetMemberCount(), g.GetLag()}
+	return groupJSON{
+		g.GetName(), g.GetId(), g.GetType(), g.GetState(), g.GetProtocolType(), g.GetAssignor(), g.GetGeneration(), g.GetMemberCount(), g.GetLag(), g.GetHeld(),
+	}
 }
 
 func groupMemberToJSON(m *logv1.GroupMember) groupMemberJSON {
 	assignments := convertAll(m.GetAssignments(), func(a *logv1.GroupAssignment) groupAssignmentJSON {
 		return groupAssignmentJSON{a.GetTopic(), a.GetPartitions()}
 	})
-	return groupMemberJSON{m.GetId(), m.GetInstanceId(), m.GetClientId(), m.GetHost(), m.GetPartitionCount(), m.GetLag(), assignments, m.GetOpaqueAssignment()}
+	return groupMemberJSON{
+		m.GetId(), m.GetInstanceId(), m.GetClientId(), m.GetHost(), m.GetPartitionCount(), m.GetLag(), m.GetHeld(), assignments, m.GetOpaqueAssignment(),
+	}
 }
 
 func groupPartitionToJSON(p *logv1.GroupPartition) groupPartitionJSON {
-	return groupPartitionJSON{p.GetTopic(), p.GetPartition(), p.Committed, p.GetNext(), p.GetLag(), p.GetLagMs(), p.GetMemberId()}
+	return groupPartitionJSON{p.GetTopic(), p.GetPartition(), p.Committed, p.GetNext(), p.GetLag(), p.GetLagMs(), p.GetHeld(), p.GetMemberId()}
 }
 
 func resetPartitionToJSON(p *logv1.ResetPartition) resetPartitionJSON {
-	return resetPartitionJSON{p.GetTopic(), p.GetPartition(), p.Former, p.GetCommitted(), p.GetNext()}
+	return resetPartitionJSON{p.GetTopic(), p.GetPartition(), p.Former, p.GetCommitted(), p.GetNext(), p.GetHeld(), p.GetHoles()}
 }
 
 // groupHandler describes and resets Kafka's groups.

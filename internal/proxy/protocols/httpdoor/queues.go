@@ -25,6 +25,7 @@ type queueJSON struct {
 	FirstOpen   record.Offset `json:"first_open_offset"`
 	Lag         uint64        `json:"lag"`
 	LagMs       uint64        `json:"lag_ms"`
+	Held        uint64        `json:"held,omitempty"`
 	InFlight    uint32        `json:"in_flight"`
 	Waiting     uint32        `json:"waiting"`
 	Dead        uint64        `json:"dead"`
@@ -53,7 +54,7 @@ func queueToJSON(q *logv1.Queue) queueJSON {
 	s := cmp.Or(q.GetSettings(), new(logv1.QueueSettings))
 	return queueJSON{
 		q.GetTopic(), q.GetName(), s.GetLeaseMs(), s.GetMaxAttempts(), s.GetMaxInFlight(), s.GetByKey(), s.GetPaused(),
-		record.Offset(q.GetFirstOpen()), q.GetLag(), q.GetLagMs(), q.GetInFlight(), q.GetWaiting(), q.GetDead(), q.GetSkipped(),
+		record.Offset(q.GetFirstOpen()), q.GetLag(), q.GetLagMs(), q.GetHeld(), q.GetInFlight(), q.GetWaiting(), q.GetDead(), q.GetSkipped(),
 		s.BackoffMs, s.MaxBackoffMs, s.MaxBlocked, s.DeadAgeMs, countsToJSON(q.GetJobs()),
 		s.RateLimit, s.RatePeriodMs, s.Cron, s.CronZone, timeOf(q.GetNextTick()),
 		s.Unique, s.SkipOverlap, s.RateBurst, q.GetPartitions(),

@@ -72,8 +72,8 @@ func tableOf(c *machine.Consumer) *jobs.Table {
 	return cmp.Or(c.Jobs, jobs.New(0))
 }
 
-// Counts returns a queue's jobs by the states that users see: every fresh or due job is Ready. lag is catalog.Lag.Records.
-func (d *Dispatcher) Counts(c *machine.Consumer, lag uint64) jobs.Counts {
+// Counts returns a queue's jobs by the states that users see: every fresh or due job is Ready. A held job has no state.
+func (d *Dispatcher) Counts(c *machine.Consumer, lag catalog.Lag) jobs.Counts {
 	table := tableOf(c)
 	now := d.millis()
 	n := table.Summary().Counts
@@ -83,8 +83,17 @@ func (d *Dispatcher) Counts(c *machine.Consumer, lag uint64) jobs.Counts {
 	if !c.ByKey {
 		n[jobs.Blocked] = 0
 	}
+	if lag.Held > 0 {
+		for _, s := range []jobs.State{jobs.Scheduled, jobs.Delayed, jobs.Leased, jobs.Blocked} {
+			for j := range table.Rows(s, lag.HeldFrom) {
+				if isDue := (s == jobs.Scheduled || s == jobs.Delayed) && j.Time <= now; !isDue {
+					n[s] -= min(n[s], 1)
+				}
+			}
+		}
+	}
 	// The lag and the table are from different moments, so a plain difference could wrap around.
-	n[jobs.Ready] = lag - min(lag, n[jobs.Scheduled]+n[jobs.Delayed]+n[jobs.Leased]+n[jobs.Blocked])
+	n[jobs.Ready] = lag.Records - min(lag.Records, n[jobs.Scheduled]+n[jobs.Delayed]+n[jobs.Leased]+n[jobs.Blocked])
 	return n
 }
 

@@ -215,7 +215,7 @@ func (l *leader) everyState() string {
 func TestOperatorsSeeCancelAndRedriveJobs(t *testing.T) {
 	withLeader(t, func(t *testing.T, l *leader) {
 		receipt := l.everyState()
-		require.Equal(t, jobs.Counts{jobs.Leased: 1, jobs.Delayed: 1, jobs.Dead: 1, jobs.Blocked: 1, jobs.Scheduled: 1, jobs.Ready: 2}, l.d.Counts(l.state(mail), 6))
+		require.Equal(t, jobs.Counts{jobs.Leased: 1, jobs.Delayed: 1, jobs.Dead: 1, jobs.Blocked: 1, jobs.Scheduled: 1, jobs.Ready: 2}, l.d.Counts(l.state(mail), catalog.Lag{Records: 6}))
 		j, err := l.d.Job(l.ctx, mail, 1)
 		require.NoError(t, err)
 		require.Equal(t, "x"+strings.Repeat("é", 63), j.LastError())
@@ -337,7 +337,7 @@ func TestANewQueueFindsScheduledJobsWithoutWorkers(t *testing.T) {
 		l.set(0, record.QueueConfig{})
 		l.elect()
 		l.d.Sweep(l.ctx)
-		require.Equal(t, jobs.Counts{jobs.Ready: 600, jobs.Scheduled: 5000}, l.d.Counts(l.state(mail), 5600))
+		require.Equal(t, jobs.Counts{jobs.Ready: 600, jobs.Scheduled: 5000}, l.d.Counts(l.state(mail), catalog.Lag{Records: 5600}))
 		l.receiveAfter(0, "0/1")
 	})
 }

@@ -75,7 +75,7 @@ func TestAnUrgentJobIsReadySinceItsAppend(t *testing.T) {
 		lag, err := l.topics.Consumers.Lag(l.state(mail), time.Now())
 		require.NoError(t, err)
 		require.Equal(t, catalog.Lag{Records: 3, Age: time.Minute}, lag)
-		require.Equal(t, jobs.Counts{jobs.Scheduled: 1, jobs.Ready: 2}, l.d.Counts(l.state(mail), lag.Records))
+		require.Equal(t, jobs.Counts{jobs.Scheduled: 1, jobs.Ready: 2}, l.d.Counts(l.state(mail), lag))
 		l.list("1:ready 2:ready", jobs.Ready)
 		j, err := l.d.Job(l.ctx, mail, 1)
 		require.NoError(t, err)

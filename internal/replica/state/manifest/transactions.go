@@ -117,8 +117,9 @@ type AbortedRange struct {
 // Aborted has the aborted records of all topics that await a purge. The zero value is empty. Two values are equal if one is a
 // copy of the other.
 type Aborted struct {
-	tree  *btree.BTreeG[AbortedRange]
-	after uint64 // see After
+	tree   *btree.BTreeG[AbortedRange]
+	blocks *btree.BTreeG[block] // see Count
+	after  uint64               // see After
 }
 
 // Change returns x without some of its ranges, and with others.
@@ -131,16 +132,22 @@ func (x Aborted) Change(removed []AbortedRange, added ...AbortedRange) Aborted {
 	} else {
 		tree = x.tree.Clone()
 	}
+	changes := blockChanges{}
 	for _, r := range removed {
-		tree.Delete(r)
+		if former, ok := tree.Delete(r); ok {
+			changes.note(former, -1)
+		}
 	}
 	for _, r := range added {
-		tree.ReplaceOrInsert(r)
+		if former, ok := tree.ReplaceOrInsert(r); ok {
+			changes.note(former, -1)
+		}
+		changes.note(r, 1)
 	}
 	if tree.Len() == 0 {
 		return Aborted{}
 	}
-	return Aborted{tree: tree}
+	return Aborted{tree: tree, blocks: changes.applyTo(x.blocks)}
 }
 
 // Len returns the number of ranges.

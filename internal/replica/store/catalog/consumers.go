@@ -8,7 +8,6 @@ import (
 	"github.com/logd-io/logd/internal/base/wait"
 	"github.com/logd-io/logd/internal/replica/state/jobs"
 	"github.com/logd-io/logd/internal/replica/state/machine"
-	"github.com/logd-io/logd/internal/replica/store/pack"
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
@@ -201,55 +200,6 @@ func (cs *Consumers) Find(name record.Consumer) (ConsumerView, error) {
 // IsCommit reports whether a Kafka group has created the cursor, or has moved it last.
 func IsCommit(c *machine.Consumer) bool { return c.Committed.IsCreator || c.Committed.IsLast }
 
-// Lag is how far a consumer is behind its topic.
-type Lag struct {
-	Records uint64        // how many readable records are unfinished; holes after the first of them count too
-	Age     time.Duration // time since the oldest such record was appended, or became due
-	Gone    uint64        // unfinished records that retention has deleted, and the consumer has not skipped yet
-}
-
-// maxLagHoles bounds the work of Lag for a queue whose rows lie in many holes. The leader soon drops those.
-const maxLagHoles = 64
-
-// Lag returns the lag of a consumer at the time now. It needs no bucket: an evicted record gets the age of the newest in its chunk.
-func (cs *Consumers) Lag(consumer *machine.Consumer, now time.Time) (Lag, error) {
-	t, err := cs.c.Find(consumer.Topic)
-	if err != nil || consumer.FirstOpen() >= t.Next {
-		return Lag{}, err
-	}
-	t = t.SeenBy(consumer.Consumer).with(pack.NoRequest)
-	lowest, err := cs.c.Records.EstimateLowest(t)
-	first, count := t.Unfinished(consumer, lowest, t.Next)
-	_, all := t.Unfinished(consumer, 0, t.Next)
-	gone := all - count
-	for passed := 0; err == nil && count > 0 && t.AllowsHoles() && passed < maxLagHoles; passed++ {
-		_, holeEnd, _ := cs.c.Records.Probe(t, first) // an error recurs below
-		if holeEnd == 0 {
-			break
-		}
-		first, count = t.Unfinished(consumer, min(holeEnd, t.Next), t.Next)
-	}
-	if err != nil || count == 0 {
-		return Lag{Gone: gone}, err
-	}
-	oldest := now
-	for _, j := range oldestJobs(consumer, first) {
-		if j.Offset >= t.Next {
-			continue
-		}
-		appended, holeEnd, err := cs.c.Records.Probe(t, j.Offset)
-		if k := evictedChunk(err); k != nil {
-			appended = k.Newest
-		} else if err != nil {
-			return Lag{Records: count}, err
-		}
-		if since := time.Unix(0, max(appended, j.Since.Time().UnixNano())); holeEnd == 0 && since.Before(oldest) {
-			oldest = since
-		}
-	}
-	return Lag{count, now.Sub(oldest), gone}, nil
-}
-
 // AppendedBy returns a time by which a packed record was appended: that of the newest in its chunk. It reads only indexes.
 // ok is false if they lack the record.
 func (rs *Records) AppendedBy(t Topic, offset record.Offset) (_ time.Time, ok bool) {
@@ -258,19 +208,6 @@ func (rs *Records) AppendedBy(t Topic, offset record.Offset) (_ time.Time, ok bo
 		return time.Unix(0, k.Newest), true
 	}
 	return time.Time{}, false
-}
-
-// oldestJobs returns the first unfinished job of each state. first is the lowest readable one.
-func oldestJobs(c *machine.Consumer, first record.Offset) (oldest []jobs.Job) {
-	if c.Jobs == nil {
-		return []jobs.Job{{Offset: first}}
-	}
-	for s := range jobs.Dead {
-		if j, ok := c.Jobs.First(s, first); ok {
-			oldest = append(oldest, j)
-		}
-	}
-	return append(oldest, c.Jobs.FirstScheduled(first)...)
 }
 
 // PinnedJobs returns how many unfinished jobs the queues of t have below its floor.

@@ -154,14 +154,17 @@ type Cursor struct {
 	Name  string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	// The offset of the first record that is not committed.
 	Next uint64 `protobuf:"varint,3,opt,name=next,proto3" json:"next,omitempty"`
-	// How many readable records are not committed. Compacted offsets after the first of them count too.
+	// How many readable records are not committed. Compacted offsets after the first of them count too, and so do aborted
+	// ones that have left the files.
 	Lag uint64 `protobuf:"varint,4,opt,name=lag,proto3" json:"lag,omitempty"`
-	// The age of the oldest record that is not committed.
+	// The age of the oldest of them.
 	LagMs uint64 `protobuf:"varint,5,opt,name=lag_ms,json=lagMs,proto3" json:"lag_ms,omitempty"`
 	// An exclusive stream owns the cursor.
 	Owned bool `protobuf:"varint,6,opt,name=owned,proto3" json:"owned,omitempty"`
 	// If not 0, the figures are the sums of so many partitions.
-	Partitions    uint32 `protobuf:"varint,7,opt,name=partitions,proto3" json:"partitions,omitempty"`
+	Partitions uint32 `protobuf:"varint,7,opt,name=partitions,proto3" json:"partitions,omitempty"`
+	// How many further records are open or wait behind an open one. Transactions.List names the transaction.
+	Held          uint64 `protobuf:"varint,8,opt,name=held,proto3" json:"held,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -241,6 +244,13 @@ func (x *Cursor) GetOwned() bool {
 func (x *Cursor) GetPartitions() uint32 {
 	if x != nil {
 		return x.Partitions
+	}
+	return 0
+}
+
+func (x *Cursor) GetHeld() uint64 {
+	if x != nil {
+		return x.Held
 	}
 	return 0
 }
@@ -851,7 +861,7 @@ type Queue struct {
 	FirstOpen uint64 `protobuf:"varint,4,opt,name=first_open,json=firstOpen,proto3" json:"first_open,omitempty"`
 	// How many readable records are not finished.
 	Lag uint64 `protobuf:"varint,5,opt,name=lag,proto3" json:"lag,omitempty"`
-	// The age of the oldest record that is not finished. A scheduled job ages from its due time.
+	// The age of the oldest of them. A scheduled job ages from its due time.
 	LagMs uint64 `protobuf:"varint,6,opt,name=lag_ms,json=lagMs,proto3" json:"lag_ms,omitempty"`
 	// How many records are leased to workers.
 	InFlight uint32 `protobuf:"varint,7,opt,name=in_flight,json=inFlight,proto3" json:"in_flight,omitempty"`
@@ -861,7 +871,7 @@ type Queue struct {
 	Dead uint64 `protobuf:"varint,9,opt,name=dead,proto3" json:"dead,omitempty"`
 	// How many unfinished jobs have lost their records to retention, a trim, an erasure or compaction.
 	Skipped uint64 `protobuf:"varint,10,opt,name=skipped,proto3" json:"skipped,omitempty"`
-	// The jobs by state.
+	// The jobs by state, without the held ones.
 	Jobs *JobCounts `protobuf:"bytes,11,opt,name=jobs,proto3" json:"jobs,omitempty"`
 	// From this offset of <topic>.dead on, a letter of this queue belongs to a dead job, unless that
 	// was redriven or cancelled. The queue may have forgotten the jobs of earlier letters.
@@ -870,7 +880,9 @@ type Queue struct {
 	NextTick int64 `protobuf:"varint,13,opt,name=next_tick,json=nextTick,proto3" json:"next_tick,omitempty"`
 	// If not 0, the figures are the sums of so many partitions, and the settings are those of the
 	// first. Then first_open and first_tracked_letter are unset.
-	Partitions    uint32 `protobuf:"varint,14,opt,name=partitions,proto3" json:"partitions,omitempty"`
+	Partitions uint32 `protobuf:"varint,14,opt,name=partitions,proto3" json:"partitions,omitempty"`
+	// As in Cursor. No worker can get these jobs yet.
+	Held          uint64 `protobuf:"varint,15,opt,name=held,proto3" json:"held,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -999,6 +1011,13 @@ func (x *Queue) GetNextTick() int64 {
 func (x *Queue) GetPartitions() uint32 {
 	if x != nil {
 		return x.Partitions
+	}
+	return 0
+}
+
+func (x *Queue) GetHeld() uint64 {
+	if x != nil {
+		return x.Held
 	}
 	return 0
 }
@@ -1716,7 +1735,7 @@ var File_log_v1_consumers_proto protoreflect.FileDescriptor
 
 const file_log_v1_consumers_proto_rawDesc = "" +
 	"\n" +
-	"\x16log/v1/consumers.proto\x12\x06log.v1\x1a\x10log/v1/log.proto\"\xa5\x01\n" +
+	"\x16log/v1/consumers.proto\x12\x06log.v1\x1a\x10log/v1/log.proto\"\xb9\x01\n" +
 	"\x06Cursor\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -1726,7 +1745,8 @@ const file_log_v1_consumers_proto_rawDesc = "" +
 	"\x05owned\x18\x06 \x01(\bR\x05owned\x12\x1e\n" +
 	"\n" +
 	"partitions\x18\a \x01(\rR\n" +
-	"partitions\"Q\n" +
+	"partitions\x12\x12\n" +
+	"\x04held\x18\b \x01(\x04R\x04held\"Q\n" +
 	"\rCommitRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x16\n" +
 	"\x06cursor\x18\x02 \x01(\tR\x06cursor\x12\x12\n" +
@@ -1794,7 +1814,7 @@ const file_log_v1_consumers_proto_rawDesc = "" +
 	"_cron_zoneB\t\n" +
 	"\a_uniqueB\x0f\n" +
 	"\r_skip_overlapB\r\n" +
-	"\v_rate_burst\"\xc5\x03\n" +
+	"\v_rate_burst\"\xd9\x03\n" +
 	"\x05Queue\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x121\n" +
@@ -1813,7 +1833,8 @@ const file_log_v1_consumers_proto_rawDesc = "" +
 	"\tnext_tick\x18\r \x01(\x03R\bnextTick\x12\x1e\n" +
 	"\n" +
 	"partitions\x18\x0e \x01(\rR\n" +
-	"partitionsB\x17\n" +
+	"partitions\x12\x12\n" +
+	"\x04held\x18\x0f \x01(\x04R\x04heldB\x17\n" +
 	"\x15_first_tracked_letter\"\x9f\x01\n" +
 	"\tJobCounts\x12\x14\n" +
 	"\x05ready\x18\x01 \x01(\x04R\x05ready\x12\x1c\n" +

@@ -45,7 +45,9 @@ type Group struct {
 	Generation  uint32 `protobuf:"varint,7,opt,name=generation,proto3" json:"generation,omitempty"`
 	MemberCount uint32 `protobuf:"varint,8,opt,name=member_count,json=memberCount,proto3" json:"member_count,omitempty"`
 	// The sum over all partitions with a committed offset.
-	Lag           uint64 `protobuf:"varint,9,opt,name=lag,proto3" json:"lag,omitempty"`
+	Lag uint64 `protobuf:"varint,9,opt,name=lag,proto3" json:"lag,omitempty"`
+	// The same sum of GroupPartition.held.
+	Held          uint64 `protobuf:"varint,10,opt,name=held,proto3" json:"held,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -143,6 +145,13 @@ func (x *Group) GetLag() uint64 {
 	return 0
 }
 
+func (x *Group) GetHeld() uint64 {
+	if x != nil {
+		return x.Held
+	}
+	return 0
+}
+
 type GroupMember struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -159,8 +168,10 @@ type GroupMember struct {
 	Assignments []*GroupAssignment `protobuf:"bytes,7,rep,name=assignments,proto3" json:"assignments,omitempty"`
 	// The member has an assignment that is not in the format of Kafka's consumers.
 	OpaqueAssignment bool `protobuf:"varint,8,opt,name=opaque_assignment,json=opaqueAssignment,proto3" json:"opaque_assignment,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// The sum of GroupPartition.held over its partitions.
+	Held          uint64 `protobuf:"varint,9,opt,name=held,proto3" json:"held,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GroupMember) Reset() {
@@ -249,6 +260,13 @@ func (x *GroupMember) GetOpaqueAssignment() bool {
 	return false
 }
 
+func (x *GroupMember) GetHeld() uint64 {
+	if x != nil {
+		return x.Held
+	}
+	return 0
+}
+
 type GroupAssignment struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
@@ -310,12 +328,14 @@ type GroupPartition struct {
 	Committed *uint64 `protobuf:"varint,3,opt,name=committed,proto3,oneof" json:"committed,omitempty"`
 	// The offset that the partition's next record gets.
 	Next uint64 `protobuf:"varint,4,opt,name=next,proto3" json:"next,omitempty"`
-	// How many retained offsets are not committed.
+	// How many readable records are not committed, as in Cursor.
 	Lag uint64 `protobuf:"varint,5,opt,name=lag,proto3" json:"lag,omitempty"`
-	// The age of the oldest record that is not committed.
+	// The age of the oldest of them.
 	LagMs uint64 `protobuf:"varint,6,opt,name=lag_ms,json=lagMs,proto3" json:"lag_ms,omitempty"`
 	// Empty if no member has the partition.
-	MemberId      string `protobuf:"bytes,7,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
+	MemberId string `protobuf:"bytes,7,opt,name=member_id,json=memberId,proto3" json:"member_id,omitempty"`
+	// How many further records are open or wait behind an open one. Transactions.List names the transaction.
+	Held          uint64 `protobuf:"varint,8,opt,name=held,proto3" json:"held,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -397,6 +417,13 @@ func (x *GroupPartition) GetMemberId() string {
 		return x.MemberId
 	}
 	return ""
+}
+
+func (x *GroupPartition) GetHeld() uint64 {
+	if x != nil {
+		return x.Held
+	}
+	return 0
 }
 
 type ListGroupsRequest struct {
@@ -862,7 +889,11 @@ type ResetPartition struct {
 	// The offset at which the group continues.
 	Committed uint64 `protobuf:"varint,4,opt,name=committed,proto3" json:"committed,omitempty"`
 	// The offset that the partition's next record gets.
-	Next          uint64 `protobuf:"varint,5,opt,name=next,proto3" json:"next,omitempty"`
+	Next uint64 `protobuf:"varint,5,opt,name=next,proto3" json:"next,omitempty"`
+	// As in GroupPartition, after the reset.
+	Held uint64 `protobuf:"varint,6,opt,name=held,proto3" json:"held,omitempty"`
+	// How many offsets from committed on have no record. The group's lag is next - committed - held - holes.
+	Holes         uint64 `protobuf:"varint,7,opt,name=holes,proto3" json:"holes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -932,11 +963,25 @@ func (x *ResetPartition) GetNext() uint64 {
 	return 0
 }
 
+func (x *ResetPartition) GetHeld() uint64 {
+	if x != nil {
+		return x.Held
+	}
+	return 0
+}
+
+func (x *ResetPartition) GetHoles() uint64 {
+	if x != nil {
+		return x.Holes
+	}
+	return 0
+}
+
 var File_log_v1_groups_proto protoreflect.FileDescriptor
 
 const file_log_v1_groups_proto_rawDesc = "" +
 	"\n" +
-	"\x13log/v1/groups.proto\x12\x06log.v1\"\xeb\x01\n" +
+	"\x13log/v1/groups.proto\x12\x06log.v1\"\xff\x01\n" +
 	"\x05Group\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x12\n" +
@@ -948,7 +993,9 @@ const file_log_v1_groups_proto_rawDesc = "" +
 	"generation\x18\a \x01(\rR\n" +
 	"generation\x12!\n" +
 	"\fmember_count\x18\b \x01(\rR\vmemberCount\x12\x10\n" +
-	"\x03lag\x18\t \x01(\x04R\x03lag\"\x92\x02\n" +
+	"\x03lag\x18\t \x01(\x04R\x03lag\x12\x12\n" +
+	"\x04held\x18\n" +
+	" \x01(\x04R\x04held\"\xa6\x02\n" +
 	"\vGroupMember\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1f\n" +
 	"\vinstance_id\x18\x02 \x01(\tR\n" +
@@ -958,12 +1005,13 @@ const file_log_v1_groups_proto_rawDesc = "" +
 	"\x0fpartition_count\x18\x05 \x01(\rR\x0epartitionCount\x12\x10\n" +
 	"\x03lag\x18\x06 \x01(\x04R\x03lag\x129\n" +
 	"\vassignments\x18\a \x03(\v2\x17.log.v1.GroupAssignmentR\vassignments\x12+\n" +
-	"\x11opaque_assignment\x18\b \x01(\bR\x10opaqueAssignment\"G\n" +
+	"\x11opaque_assignment\x18\b \x01(\bR\x10opaqueAssignment\x12\x12\n" +
+	"\x04held\x18\t \x01(\x04R\x04held\"G\n" +
 	"\x0fGroupAssignment\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1e\n" +
 	"\n" +
 	"partitions\x18\x02 \x03(\rR\n" +
-	"partitions\"\xcf\x01\n" +
+	"partitions\"\xe3\x01\n" +
 	"\x0eGroupPartition\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12!\n" +
@@ -971,7 +1019,8 @@ const file_log_v1_groups_proto_rawDesc = "" +
 	"\x04next\x18\x04 \x01(\x04R\x04next\x12\x10\n" +
 	"\x03lag\x18\x05 \x01(\x04R\x03lag\x12\x15\n" +
 	"\x06lag_ms\x18\x06 \x01(\x04R\x05lagMs\x12\x1b\n" +
-	"\tmember_id\x18\a \x01(\tR\bmemberIdB\f\n" +
+	"\tmember_id\x18\a \x01(\tR\bmemberId\x12\x12\n" +
+	"\x04held\x18\b \x01(\x04R\x04heldB\f\n" +
 	"\n" +
 	"_committed\"q\n" +
 	"\x11ListGroupsRequest\x12\x14\n" +
@@ -1007,13 +1056,15 @@ const file_log_v1_groups_proto_rawDesc = "" +
 	"\x06is_new\x18\x02 \x01(\bR\x05isNew\x126\n" +
 	"\n" +
 	"partitions\x18\x03 \x03(\v2\x16.log.v1.ResetPartitionR\n" +
-	"partitions\"\x9e\x01\n" +
+	"partitions\"\xc8\x01\n" +
 	"\x0eResetPartition\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x1b\n" +
 	"\x06former\x18\x03 \x01(\x04H\x00R\x06former\x88\x01\x01\x12\x1c\n" +
 	"\tcommitted\x18\x04 \x01(\x04R\tcommitted\x12\x12\n" +
-	"\x04next\x18\x05 \x01(\x04R\x04nextB\t\n" +
+	"\x04next\x18\x05 \x01(\x04R\x04next\x12\x12\n" +
+	"\x04held\x18\x06 \x01(\x04R\x04held\x12\x14\n" +
+	"\x05holes\x18\a \x01(\x04R\x05holesB\t\n" +
 	"\a_former2\xd0\x01\n" +
 	"\x06Groups\x12=\n" +
 	"\x04List\x12\x19.log.v1.ListGroupsRequest\x1a\x1a.log.v1.ListGroupsResponse\x12G\n" +

@@ -11,6 +11,7 @@ import {badge, button, danger, go, heading, link, pageSize, pager, table, tiles,
 import {preview, recordTable} from './record.js';
 import {chart, observe, sparkline} from './series.js';
 import {partitionSelect, topicHeading} from './topics.js';
+import {heldColumn, heldNote} from './transactions.js';
 
 const pathOf = (kind, {topic, name}) => `topics/${topic}/${kind}/${name}`;
 
@@ -58,6 +59,7 @@ const consumerList = (kind, view) => live(view.signal, async () => {
     [title, (c) => [link(c.name, pathOf(kind, c)), badgesOf(c)], 'title'],
     rows.some((row) => row.topic !== topic) && ['Topic', (c) => link(c.topic, `topics/${c.topic}`), 'wrap'],
     ['Lag', (c) => number(lagOf(c)), 'number steady'],
+    heldColumn(rows, (c) => c.topic),
     ['Trend', (c) => sparkline(observe(pathOf(kind, c), lagOf(c)))],
     ['Oldest', ageOf, 'number steady'],
     ...columns,
@@ -154,6 +156,7 @@ export function cursorView(view) {
     const unread = !partitions && cursor.lag > 0 && await list(`topics/${topic}/records`, {from: next, n: 5, preview}, signal).catch(() => null); // optional
     return [
       tiles([...lagTiles(path, cursor), !partitions && ['Next offset', link(next, `topics/${topic}`, {order: 'oldest', from: next})]]),
+      await heldNote(cursor, topic, signal),
       cursor.owned && h('p.note', 'An exclusive reader owns this cursor.'),
       h('div.row',
         partitionSwitch(view, cursor),

@@ -8,6 +8,7 @@ import {live, state} from './live.js';
 import {partitionName} from './names.js';
 import {badge, button, facts, heading, link, pageSize, pager, table, tiles} from './parts.js';
 import {chart, observe, sparkline} from './series.js';
+import {heldColumn, heldNote} from './transactions.js';
 
 const stateOf = (group) => badge(group.state, group.state === 'Stable' ? 'good' : group.state !== 'Empty' && 'warn');
 
@@ -17,6 +18,7 @@ const groupTable = (groups, topic = '') => table('Groups', groups, (g) => g.name
   ['Type', (g) => g.type],
   ['Members', (g) => number(g.member_count), 'number'],
   ['Lag', (g) => number(g.lag), 'number steady'],
+  heldColumn(groups, () => topic),
   ['Trend', (g) => sparkline(observe(`groups/${g.name}/${topic}`, g.lag))],
 ]);
 
@@ -60,6 +62,7 @@ const memberTable = (members) => table('Members', members, (m) => m.id, [
   ['Host', (m) => m.host],
   ['Assignment', assignmentOf, 'wrap'],
   ['Lag', (m) => number(m.lag), 'number steady'],
+  heldColumn(members),
 ]);
 
 const nameOf = ({topic, partition}) => partitionName(topic, partition);
@@ -69,6 +72,7 @@ const partitionTable = ({name, partitions}) => table('Partitions', partitions, n
   ['Committed', (p) => 'committed_offset' in p ? link(p.committed_offset, `topics/${nameOf(p)}/cursors/${name}`) : '–', 'number'],
   ['Next offset', (p) => p.next_offset, 'number'],
   ['Lag', (p) => 'committed_offset' in p ? number(p.lag) : '–', 'number steady'],
+  heldColumn(partitions, nameOf),
   ['Oldest', (p) => p.lag_ms ? duration(p.lag_ms) : '–', 'number steady'],
   ['Member', (p) => p.member_id ? memberId(p.member_id) : '–', 'wrap'],
 ]);
@@ -97,7 +101,8 @@ const resetTable = (partitions) => table('New offsets', partitions.slice(0, page
   ['Partition', nameOf, 'title'],
   ['Old', (p) => p.former_offset ?? '–', 'number'],
   ['New', (p) => p.committed_offset, 'number'],
-  ['Lag', (p) => number(p.next_offset - p.committed_offset), 'number'],
+  ['Lag', (p) => number(p.next_offset - p.committed_offset - (p.held ?? 0) - (p.holes ?? 0)), 'number'],
+  partitions.some((p) => p.held) && ['Held', (p) => number(p.held ?? 0), 'number'],
 ]);
 
 // askToReset asks for a point, and shows a dry run before it moves the group.
@@ -124,8 +129,10 @@ export function groupView(view) {
   const {name, path, query, signal} = view;
   return [heading(idOf(name), [link('Groups', 'groups')], button('Reset…', () => askToReset(view))), live(signal, async () => {
     const group = await get(path, {after: query.after, n: pageSize}, signal), {members, partitions} = group;
+    const held = partitions.find((p) => p.held);
     return [
       tiles([['Lag', number(group.lag)], ['Trend', chart(observe(`${path}/`, group.lag))], ['Members', number(group.member_count)]]),
+      await heldNote(group, held && nameOf(held), signal),
       facts([
         group.id !== name && ['Cursor name', h('span.data', name)],
         ['State', [stateOf(group), ` in generation ${group.generation}`]],

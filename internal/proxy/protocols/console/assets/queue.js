@@ -9,6 +9,7 @@ import {jobList, jobSearch, states} from './jobs.js';
 import {live} from './live.js';
 import {button, danger, facts, heading, href, link, tabs, tiles} from './parts.js';
 import {fullTime} from './record.js';
+import {heldNote} from './transactions.js';
 
 export function queueView(view) {
   const {topic, name, path, query, signal} = view;
@@ -23,6 +24,7 @@ export function queueView(view) {
       : askToRewind(view, explainRewind, locateQueue);
     return [
       tiles([...lagTiles(path, queue), ['Idle workers', number(queue.waiting)]]),
+      await heldNote(queue, view.topic, view.signal),
       paceOf(queue),
       h('div.row',
         partitionSwitch(view, queue),
@@ -32,7 +34,7 @@ export function queueView(view) {
         button('Rewind…', rewind),
         danger('Purge…', act(() => askToPurge(view, queue))),
         danger('Delete…', () => askToDelete(view, 'queue', scopeOf(view, queue),
-          `It forgets its settings, ${count(queue.lag, 'unfinished job')} and ${count(jobs?.dead ?? 0, 'dead job')}. Records and dead letters stay.`,
+          `It forgets its settings, ${count(queue.lag + (queue.held ?? 0), 'unfinished job')} and ${count(jobs?.dead ?? 0, 'dead job')}. Records and dead letters stay.`,
           'Its workers fail until someone creates the queue again.'))),
       paused && h('p.state.warn', 'The queue is paused. It delivers no jobs, and still accepts acks.'),
       queue.skipped > 0 && h('p.note', `Retention has deleted ${count(queue.skipped, 'job')} before they were finished.`),

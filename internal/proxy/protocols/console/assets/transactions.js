@@ -41,6 +41,21 @@ export function transactionsView(view) {
   return [heading(view.topic ? `Open transactions of ${view.topic}` : 'Open transactions'), live(view.signal, load)];
 }
 
+// heldColumn is for a table of cursors, queues or groups. It appears only while a transaction holds one of them.
+export const heldColumn = (rows, topicOf = () => '') => rows.some((row) => row.held) && ['Held', (row) => row.held
+  ? link(number(row.held), topicOf(row) ? `topics/${topicOf(row)}/transactions` : 'transactions')
+  : 0, 'number steady'];
+
+// heldNote names the oldest transaction for which a cursor, a queue or a group waits. If it knows no topic, it names none.
+export async function heldNote({held}, topic, signal) {
+  if (!held) return false;
+  const oldestIn = (name) => get('transactions', {topic: name}, signal).then(({transactions}) => transactions[0], () => null); // optional
+  const oldest = topic && await oldestIn(topic);
+  const title = oldest?.transactional_id ? `the open Kafka transaction ${visible(oldest.transactional_id)}` : 'an open Kafka transaction';
+  return h('p.note', `${count(held, 'further record')} ${held === 1 ? 'is' : 'are'} held by `, link(title, topic ? `topics/${topic}/transactions` : 'transactions'),
+    oldest ? `, which is ${duration(oldest.age_ms)} old.` : '.');
+}
+
 // waitingNote tells the readers of a topic why its newest records are missing.
 export const waitingNote = ({name, undecided}) => undecided > 0 &&
   h('span', `${count(undecided, 'offset')} at the end ${undecided === 1 ? 'waits' : 'wait'} for `, link('an open Kafka transaction', `topics/${name}/transactions`));
