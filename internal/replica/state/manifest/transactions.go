@@ -24,6 +24,8 @@ type OpenRange struct {
 	record.Transaction
 	Position record.Position // of its first record
 	Owner    uint64          // the principal against whose share it counts
+
+	Bytes, BytesAfter uint64 // their size, and the Bytes of their topic after them; 0 before format 6
 }
 
 // OpenRanges has the open records of one partition. The zero value is empty, and so is any value that equals it.
@@ -112,6 +114,8 @@ type AbortedRange struct {
 	Topic uint64
 	Index uint64 // of the entry that has aborted them
 	Owner uint64 // as in OpenRange
+
+	Bytes, BytesAfter uint64 // their size, and the Bytes of their topic after them; 0 before format 6
 }
 
 // Aborted has the aborted records of all topics that await a purge. The zero value is empty. Two values are equal if one is a
