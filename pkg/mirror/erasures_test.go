@@ -151,6 +151,20 @@ func TestAnErasureByKeyTakesTheRecordsThatOnlyCopiesKeep(t *testing.T) {
 }
 
 // The keys take the target several calls.
+func TestAnErasureByKeyTakesARecordThatIsOpenOnlyInTheCopy(t *testing.T) {
+	ctx, a, b := twoSites(t)
+	must(a.Topic("t").Ensure(ctx, client.TopicSettings{Keys: new(client.KeysHistory)}))
+	open := txntest.New(t, a.cluster.Kafka(), "t").Write(&kgo.Record{Topic: "t", Key: []byte("ann"), Value: []byte("secret")})
+	mirrorOnce(a, b)
+	b.awaitOpen(1)
+	open.Commit()
+	must(a.Topic("t").Trim(ctx, 1))
+	require.Zero(t, must(a.Topic("t").EraseKey(ctx, []byte("ann"))).Records)
+	require.Empty(t, mirrorOnce(a, b).Problems)
+	require.Len(t, must(b.records("t")), 1)
+	b.requireErased("t", map[uint64]bool{0: true})
+}
+
 func TestAPromotionWaitsForTheSearchOfErasedKeys(t *testing.T) {
 	ctx, a, b := twoSites(t)
 	const count = 300

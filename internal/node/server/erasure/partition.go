@@ -8,6 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/logd-io/logd/internal/replica"
+	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/wire/offsets"
 	"github.com/logd-io/logd/internal/wire/record"
@@ -90,6 +92,9 @@ func (p *partitionPlan) find(ctx context.Context) error {
 			}
 			if t.info.Config.AppendOnly {
 				return apierr.AppendOnly{Topic: t.Shown}
+			}
+			if t.info.HasOpenRecords() {
+				return &replica.TopicError{Topic: t.Shown, Verdict: machine.HasOpenRecords}
 			}
 		}
 	}

@@ -122,7 +122,7 @@ func (cursorHandler) batchEnd(ctx context.Context, x *exchange, first *logv1.Con
 		return first.GetBatchEnd(), nil
 	}
 	topic, err := topicSource{x}.Offsets(ctx, nil)
-	return topic.GetNext(), err
+	return scan.ReadableEnd(topic), err
 }
 
 // extendBatch adds up to n existing records that follow the first one. It returns the token of the page's last record, also

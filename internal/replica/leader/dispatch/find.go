@@ -30,6 +30,7 @@ type JobPage struct {
 }
 
 // Find searches the topic's index, and returns the errors of catalog.OffsetsOfKey too. A deleted key has its jobs until compaction.
+// A job behind an open record gives a *catalog.OpenError, since a caller that cancels the key's jobs would miss it.
 func (d *Dispatcher) Find(ctx context.Context, name record.Consumer, q JobQuery) (JobPage, error) {
 	if len(q.Key) == 0 {
 		return JobPage{}, &record.InvalidError{Field: "key", Why: "is empty; give the key of the jobs' records"}
@@ -56,9 +57,9 @@ func (in *inspection) findByKey(ctx context.Context, q *JobQuery) (JobPage, erro
 	read := 0
 	for _, offset := range index.Offsets {
 		switch {
-		case offset >= in.Topic.ReadEnd(): // the index is newer than the inspection
+		case offset >= in.Topic.Next: // the index is newer than the inspection
 			return JobPage{Jobs: list}, nil
-		case in.table.Get(offset).State == jobs.Finished:
+		case in.table.Get(offset).State == jobs.Finished, in.Topic.Transactions.Open.Has(offset):
 			continue
 		case len(list) == q.Limit || read >= maxResponseBytes:
 			return JobPage{list, true, offset}, nil

@@ -253,6 +253,9 @@ func (m *Machine) createConsumer(change *entry.ConsumerChange, result *Result) V
 	}
 	s.noteCreator(c, change)
 	c = s.insertConsumer(c)
+	if change.Op == entry.Rewind && s.Format >= entry.Format6 {
+		s.transactions.supersede(c.Consumer, m.Applied)
+	}
 	if c.Queue && s.Format >= entry.FormatTables {
 		c.Run = entry.Run{ID: c.Epoch, First: c.Progress.FirstOpen()}
 		s.startJobs(c)

@@ -10,11 +10,12 @@ type KeyOffsets struct {
 	Next       record.Offset // with More, where the next page begins
 }
 
-// OffsetsOfKey looks at up to n rows of a key from an offset on, as queues see the topic: with pinned records, and with those that
-// a tombstone has deleted. It reads no record, so an offset may be unpinned by now. Its errors are those of ReadKey.
+// OffsetsOfKey looks at up to n rows of a key from an offset on, as queues see the topic: with pinned records, with those that
+// a tombstone has deleted, and with open ones. It reads no record, so an offset may be unpinned by now. Its errors are those of ReadKey.
 func (ks *Keys) OffsetsOfKey(id uint64, hash record.KeyHash, from record.Offset, n int) (page KeyOffsets, _ error) {
 	err := ks.withKeys(id, func(readable *topicKeys) error {
 		k := *readable // withKeys compares the floor of the original
+		k.Topic = k.WithOpen()
 		if from < k.Pins.To {
 			if err := k.checkPinsIndexed(); err != nil {
 				return err
