@@ -57,6 +57,9 @@ func (w *world) backUp(t *topic) {
 			name: t.base(), file: file.Bytes(), madeAt: began, partitions: cloneTopics(w.withLetters(t.base())), erasedRecords: map[*item]bool{},
 			ends: map[string]uint64{},
 		}
+		for _, p := range w.backups[t.base()].partitions {
+			p.forgetTransactions()
+		}
 	})
 }
 

@@ -20,6 +20,9 @@ import (
 func (w *world) check() {
 	seen := w.observe()
 	w.noteElection()
+	if w.revealNewRecords(seen) {
+		return
+	}
 	w.allowDeletions()
 	w.checkTopics(seen)
 	for _, t := range sorted(w.topics) {
@@ -66,6 +69,7 @@ func (w *world) noteElection() {
 		w.term = term
 		w.electedAt = time.Now()
 		w.leaders = w.voters
+		w.forgetHolds()
 		w.calmSince = time.Now()
 		w.equalSince = time.Now()
 	}
@@ -170,6 +174,7 @@ func (w *world) checkRecords(t *topic, s *seenTopic) {
 			w.checkContent(t, r, got)
 			w.checkKept(t, &r.fate, w.mustDelete(t, r), describe)
 			w.countSpared(t, r)
+			w.countIf("spared held record", t.isHeld(r) && t.config.RetainSize > 0 && t.minBytes(r) > t.config.RetainSize)
 			w.countIf("spared last record", t.keepsLast(r) && r.isPacked && time.Since(r.appendedAt) > 3*tombstoneAgeOf(t.config))
 			r.seenAt = time.Now()
 		case r.isReadable():
@@ -245,7 +250,7 @@ func (w *world) checkKey(t *topic, s *seenTopic) {
 	if len(want) > 0 && !t.records[want[len(want)-1]].isErased { // an erased value makes its key absent
 		isRight = s.newest != nil && s.newest.Offset == want[len(want)-1]
 	}
-	if !isRight || t.config.Keys == record.KeysHistory && !slices.Equal(s.history, want) {
+	if !isRight || t.config.Keys == record.KeysHistory && !t.hidesHistory(s.key) && !slices.Equal(s.history, want) {
 		w.violation("wrong key", "%s of %s should have the offsets %v; found %t, newest %d, history %v",
 			s.key, t.name, want, s.newest != nil, s.newest.GetOffset(), s.history)
 	}
@@ -301,7 +306,14 @@ func (w *world) checkQueues(t *topic, s *seenTopic) {
 			}
 		}
 		for _, j := range sorted(q.jobs) {
-			w.checkJob(t, q, j, got.jobs[j.record.offset])
+			switch offset := j.record.offset; {
+			case offset < t.stable():
+				w.checkJob(t, q, j, got.jobs[offset])
+			case got.jobs[offset] != nil:
+				w.violation("open record passed", "%s", describeJob(t, q, j))
+			case j.ordered != "": // it must not come back when the transaction ends
+				delete(q.jobs, offset)
+			}
 		}
 	}
 }

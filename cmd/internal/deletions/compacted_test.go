@@ -1,6 +1,7 @@
 package deletions
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -29,10 +30,10 @@ func (t *topic) makeTombstones() {
 			continue
 		}
 		r.isTombstone = true
-		r.changedAt = r.seenAt // a block may have made the change at any time since
+		r.changedAt = cmp.Or(r.seenAt, r.appendedAt) // a block may have made the change at any time since
 		r.note("its null value is a tombstone now")
 		for _, older := range t.withKey(r.key) {
-			if older.offset < r.offset && (older.deletedBy == nil || older.deletedBy.offset > r.offset) {
+			if !r.isOpen && older.offset < r.offset && (older.deletedBy == nil || older.deletedBy.offset > r.offset) {
 				older.deletedBy = r
 			}
 		}

@@ -79,6 +79,7 @@ func (w *world) receiveUnknown(t *topic, name string) {
 
 // restart gives a queue a new job for each readable record from an offset on.
 func (t *topic) restart(q *queue, from uint64) {
+	q.start = from
 	q.reached = from
 	for _, r := range filter(t.records[from:], (*item).isReadable) {
 		q.add(r, true)
@@ -277,6 +278,7 @@ func (t *topic) moveCursor(name string, to uint64, isByGroup bool) {
 		c.isFromGroup = old.isFromGroup
 	}
 	t.cursors[name] = c
+	t.supersede(name)
 }
 
 func (w *world) deleteCursor(t *topic, name string) {
@@ -285,6 +287,7 @@ func (w *world) deleteCursor(t *topic, name string) {
 	}, func() {
 		w.checkUnused(t, name)
 		delete(t.cursors, name)
+		t.supersede(name)
 	})
 }
 
@@ -292,6 +295,9 @@ func (w *world) deleteCursor(t *topic, name string) {
 func (w *world) readCursor(t *topic, name string) {
 	c := t.cursors[name]
 	want := t.firstFrom(c.next)
+	if want == nil && t.hasPending(name) {
+		return // the model cannot tell whether a commit without a record moves the cursor, and so replaces that offset
+	}
 	w.call("read cursor", t.name+"/"+name, func(ctx context.Context, cl *client.Client) error {
 		res, err := cl.Topic(t.shown).Cursor(name).Next(ctx, "", 0)
 		if apierr.ReasonOf(err) == apierr.ReasonTombstonesMissed && len(filter(t.records, func(r *item) bool { return r.isTombstone })) == 0 {
@@ -316,6 +322,7 @@ func (w *world) readCursor(t *topic, name string) {
 			c.isMovedByGroup = false
 			c.next = want.offset + 1
 			c.keys[want.key] = want
+			t.supersede(name)
 		}
 	})
 }

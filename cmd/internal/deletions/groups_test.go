@@ -151,9 +151,12 @@ func (w *world) commit(t *topic, name string, offset uint64) {
 	})
 }
 
-// resetGroup moves a group to the end of all partitions of a topic. It keeps their starts readable, as listStart does. The
-// model ignores that, so the topic must have no retention.
+// resetGroup moves a group to the stable offsets of all partitions of a topic. It may keep their starts readable, as listStart does.
 func (w *world) resetGroup(t *topic, name string) {
+	for _, p := range w.partitionsOf(t.base()) {
+		p.start.isNoted = true
+		p.start.assumedAt = time.Now()
+	}
 	w.call("reset group", t.base()+"/"+name, func(ctx context.Context, cl *client.Client) error {
 		_, err := cl.ResetGroup(ctx, name, client.GroupReset{Topic: t.base(), To: client.BeforeEnd(0)})
 		return err
@@ -164,7 +167,7 @@ func (w *world) resetGroup(t *topic, name string) {
 			if c := p.cursors[name]; c != nil && !c.isFromGroup && !c.isMovedByGroup {
 				w.violation("not refused", "a reset has moved the native cursor %s/%s", p.name, name)
 			}
-			p.moveCursor(name, p.next(), true)
+			p.moveCursor(name, p.stable(), true)
 		}
 	})
 }
@@ -178,6 +181,7 @@ func (w *world) deleteOffset(t *topic, name string) {
 			w.violation("not refused", "OffsetDelete of the native cursor %s/%s", t.name, name)
 		}
 		delete(t.cursors, name)
+		t.supersede(name)
 	})
 }
 
@@ -188,6 +192,9 @@ func (w *world) deleteGroup(name string) {
 		return res.GetError(), err
 	}, func() {
 		w.checkEmpty(name)
+		for _, t := range w.topics {
+			t.supersede(name)
+		}
 		for _, t := range filter(sorted(w.topics), func(t *topic) bool { return t.cursors[name] != nil }) {
 			w.countIf("spared native cursor by DeleteGroups", w.isNative(t, name))
 			if !w.isNative(t, name) {

@@ -64,6 +64,8 @@ type topic struct {
 	cuts           cutHistory
 	requests       []*logv1.NewJob // those of the last Jobs.Add
 	transaction    *transaction    // nil unless it has open records
+	holds          []*hold         // immutable
+	heldUntil      time.Time       // by the transactions that have ended; only in partition 0
 }
 
 // item is a record, a tombstone or a dead letter.
@@ -89,6 +91,7 @@ type item struct {
 	isUnclaimed bool // it was scheduled in format 6, while its topic had no queue
 	isOpen      bool
 	isAborted   bool
+	isUncounted bool // it is open or aborted, and was written in format 6
 
 	priority      uint32
 	requestID     requestID
@@ -107,6 +110,7 @@ type queue struct {
 	config     record.QueueConfig
 	jobs       map[uint64]*job // the unfinished and the dead ones
 	isOfReader bool            // only principals that may not produce have created and set it
+	start      uint64          // where it was created, or last rewound to
 	reached    uint64          // the queue has certainly read its topic up to here
 
 	lastTick  time.Time // or the start of the series
@@ -216,7 +220,7 @@ func (r *item) noteLater(later *item) {
 
 // add gives the queue a new job, unless workers never get that record.
 func (q *queue) add(r *item, isUnread bool) {
-	if !r.isTombstone && !r.isErased && !r.isOpen && r.isFor(q) {
+	if !r.isTombstone && !r.isErased && !r.isOpen && r.offset >= q.start && r.isFor(q) {
 		q.jobs[r.offset] = &job{record: r, isTracked: !r.dueAt.IsZero() || r.priority > 0, dueAt: r.dueAt, priority: r.priority, isUnread: isUnread}
 	}
 }

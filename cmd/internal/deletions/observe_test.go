@@ -25,6 +25,8 @@ type seenTopic struct {
 	newest  *logv1.Record // nil: the key does not exist
 	history []uint64
 	whole   *wholeKey // only in the first of several partitions with keys
+
+	skipsHistory, skipsScan bool // they would wait for a transaction
 }
 
 type seenQueue struct {
@@ -40,7 +42,7 @@ func (w *world) observe() map[string]*seenTopic {
 		began := time.Now()
 		ctx, cancel := context.WithTimeout(w.t.Context(), callTimeout)
 		var seen map[string]*seenTopic
-		seen, err = readAll(ctx, leader.client, keys[len(w.steps)%len(keys)])
+		seen, err = w.readAll(ctx, leader.client, keys[len(w.steps)%len(keys)])
 		cancel()
 		if time.Since(began) > 0 {
 			continue
@@ -54,7 +56,7 @@ func (w *world) observe() map[string]*seenTopic {
 	return nil
 }
 
-func readAll(ctx context.Context, c *client.Client, key string) (map[string]*seenTopic, error) {
+func (m *model) readAll(ctx context.Context, c *client.Client, key string) (map[string]*seenTopic, error) {
 	topics, topicsErr := logv1.NewTopicsClient(c.Conn()).ListTopics(ctx, &logv1.ListTopicsRequest{EachPartition: true})
 	queues, queuesErr := c.Queues(ctx, "")
 	cursors, cursorsErr := c.Cursors(ctx, "")
@@ -65,6 +67,9 @@ func readAll(ctx context.Context, c *client.Client, key string) (map[string]*see
 	for _, t := range topics.Topics {
 		s := &seenTopic{Topic: t, key: key, records: map[uint64]*logv1.Record{}, queues: map[string]seenQueue{}, cursors: map[string]uint64{}}
 		seen[modelName(t.Name)] = s
+		known := m.topics[modelName(t.Name)]
+		s.skipsHistory = known != nil && known.hidesHistory(key)
+		s.skipsScan = hidesRecords(m.partitionsOf(record.BaseTopic(t.Name)))
 		if err := cmp.Or(s.readRecords(ctx, c.Topic(t.Name)), s.readKey(ctx, c.Topic(t.Name).Key(key)), s.readWholeKey(ctx, c)); err != nil {
 			return nil, fmt.Errorf("topic %s: %w", t.Name, err)
 		}
@@ -119,7 +124,7 @@ func (s *seenTopic) readKey(ctx context.Context, k client.Key) (err error) {
 	if apierr.ReasonOf(err) == apierr.ReasonKeyNotFound { // a key whose value is erased still has a history
 		err = nil
 	}
-	if err != nil || s.Keys != client.KeysHistory {
+	if err != nil || s.Keys != client.KeysHistory || s.skipsHistory {
 		return err
 	}
 	for r, err := range k.History(ctx) {

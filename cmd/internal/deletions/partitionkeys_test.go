@@ -25,9 +25,12 @@ func (s *seenTopic) readWholeKey(ctx context.Context, c *client.Client) error {
 	if s.Name != base+":0" || s.Keys == logv1.KeyMode_KEY_MODE_UNSPECIFIED {
 		return nil
 	}
-	scanned, err := scanKey(ctx, c.Topic(base), s.key)
-	if err != nil {
-		return err
+	var scanned scannedKey
+	if !s.skipsScan {
+		var err error
+		if scanned, err = scanKey(ctx, c.Topic(base), s.key); err != nil {
+			return err
+		}
 	}
 	found, err := c.Topic(base).Key(s.key).Find(ctx)
 	s.whole = &wholeKey{found, apierr.ReasonOf(err) == apierr.ReasonPartitioned, scanned}
@@ -106,13 +109,21 @@ func (m *model) mayHide(t *topic, tombstone *item) bool {
 // deleteWholeKey follows: it "appends a tombstone to the key's own partition, and to each other one that has the key".
 func (w *world) deleteWholeKey(t *topic, key string) {
 	var res *logv1.DeleteKeyResponse
+	hasGrown := map[*topic]bool{}
 	w.call("delete key", key+" of all "+t.base(), func(ctx context.Context, cl *client.Client) (err error) {
 		res, err = logv1.NewKeysClient(cl.Conn()).Delete(ctx, &logv1.DeleteKeyRequest{Topic: t.base(), Key: []byte(key)})
+		for _, p := range w.partitionsOf(t.base()) {
+			if err == nil && len(p.openWithKey(key)) > 0 {
+				var offsets client.Offsets
+				offsets, err = cl.Topic(p.shown).Offsets(ctx)
+				hasGrown[p] = offsets.Next > p.next()
+			}
+		}
 		return err
 	}, func() {
 		w.checkUnprotected(t)
 		for _, p := range w.partitionsOf(t.base()) {
-			if isOwn := p.number() == int32(res.GetPartition()); isOwn || len(p.history(key)) > 0 {
+			if isOwn := p.number() == int32(res.GetPartition()); isOwn || hasGrown[p] || p.mayHaveValue(key) {
 				w.appendTombstone(p, key)
 				w.countIf("tombstone for another partition", !isOwn)
 			}

@@ -60,6 +60,9 @@ func (w *world) restore(r restore) {
 	if slices.ContainsFunc(w.voters, func(v *voter) bool { return v.file.Topics.Max != config.DefaultNode().Topics.Max }) {
 		return // a quota would leave the restore unfinished
 	}
+	for _, t := range w.partitionsOf(r.target()) {
+		w.end(t, true) // the restore would wait for it
+	}
 	r.began = time.Now()
 	r.jumpTo = w.jumpTarget(r.savedTopic)
 	dir := w.t.TempDir()

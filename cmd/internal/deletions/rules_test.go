@@ -113,7 +113,7 @@ func (m *model) ageOf(t *topic, v view) (time.Duration, cause) {
 // mayExpire returns why retention may take a record from plain readers.
 func (m *model) mayExpire(t *topic, r *item, v view) (causes []cause) {
 	isKept := m.keepsUnfinished(t, v.TopicConfig) && !m.mayPass(t, r) || m.awaitsQueue(t, r, v.TopicConfig)
-	if isKept && (v.KeepUnfinished || v.RetainSize == 0) || m.isPromised(t, r) {
+	if isKept && (v.KeepUnfinished || v.RetainSize == 0) || m.isPromised(t, r) || t.isHeld(r) {
 		return nil
 	}
 	if age, why := m.ageOf(t, v); !isKept && age > 0 && time.Since(r.appendedAt) >= age {
@@ -144,9 +144,10 @@ func (m *model) mayPass(t *topic, r *item) bool {
 	return len(t.queues) > 0
 }
 
-// mayCount reports whether a record may have counted towards a size since the last check. An aborted one counts until it is purged.
+// mayCount reports whether a record may have counted towards a size since the last check. One that was aborted in format 5 counts
+// until it is purged.
 func (r *item) mayCount() bool {
-	return r.isReadable() || r.isAborted || time.Since(r.goneAt) < sizeDelay+checkInterval
+	return !r.isUncounted && (r.isReadable() || r.isAborted || time.Since(r.goneAt) < sizeDelay+checkInterval)
 }
 
 // maxBytes returns an upper bound of the size of the readable records from an offset on.
@@ -280,7 +281,7 @@ func (t *topic) passed() uint64 {
 	if len(t.queues) == 0 {
 		return t.lowest
 	}
-	end := t.next()
+	end := t.stable()
 	for _, q := range t.queues {
 		end = min(end, q.reached)
 		for offset, j := range q.jobs {
@@ -299,13 +300,13 @@ type deadlines map[cause]time.Duration
 func (m *model) mustDelete(t *topic, r *item) deadlines {
 	v := view{t.config, m.voters[0].file.Retain}
 	due := deadlines{}
-	if t.transaction != nil { // its batch may be the one that retention or compaction waits for
+	if m.hasTransaction(t) { // its batch may be the one that retention or compaction waits for
 		return due
 	}
 	keeps := m.mayKeepUnfinished(t)
 	mayPin := keeps || m.sparesJobs() && len(t.queues) > 0
 	isPassed := (!keeps || t.lastOfBatch(r) < t.passed()) && !(mayPin && t.awaitsLag(r))
-	if isPassed && !t.mayKeepStart() {
+	if isPassed && !t.mayKeepStart() && !m.mayBeHeld(t) {
 		// "A record may outlive its age by about 3% or a few seconds."
 		// A restored one goes "within one more age if the log has younger records before" it.
 		if age, why := m.ageOf(t, v); age > 0 && min(time.Since(r.appendedAt), time.Since(r.restoredAt)) >= age {
@@ -366,7 +367,7 @@ func (m *model) mustForget(t *topic, q *queue, j *job) deadlines {
 		due[deadAge] = shortWhile
 	}
 	switch tombstone := j.record.tombstoneOfPin(); {
-	case tombstone == nil:
+	case tombstone == nil, m.hasTransaction(t):
 	case !tombstone.isReadable():
 		due[pinKeyDeleted] = shortWhile // "Retention deletes no tombstone before compaction has applied it to the jobs."
 	case tombstone.isPacked && !tombstone.isWithinLag(t.config):

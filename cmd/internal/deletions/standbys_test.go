@@ -72,7 +72,7 @@ func (w *world) catchUp(t *topic, from, to *cluster) {
 // checkCopy follows "An erasure also takes a record's dead letters. A mirror repeats it in its target, also after a pause and
 // through a chain." Each cluster compacts by itself.
 func (w *world) checkCopy(ctx context.Context, source *topic, c *cluster) {
-	seen, err := readAll(ctx, c.leader().client, keys[0])
+	seen, err := w.readAll(ctx, c.leader().client, keys[0])
 	require.NoError(w.t, err)
 	for _, t := range w.withLetters(source.name) {
 		s := seen[t.name]

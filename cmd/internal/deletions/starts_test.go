@@ -45,7 +45,10 @@ func (w *world) listStart(t *topic) {
 		return res.Partitions[0].Error, nil
 	}, func() {
 		t.start.at = time.Time{} // the new start may lie after records that only an earlier report keeps
+		holds := t.holds         // or a transaction
+		t.holds = nil
 		w.allowDeletions()
+		t.holds = holds
 		for _, r := range t.readable() {
 			if r.offset < start && len(r.allowed) == 0 {
 				w.violation("hidden without a cause", "the start %d lies after %s", start, describeRecord(t, r))

@@ -55,7 +55,11 @@ var steps = []step{
 		w.work(t, q, pick(w, ack, retry, giveUp), pick(w, ack, release, abandon, freeKey), pick(w, retry, giveUp, abandon))
 	})},
 	{1, onQueue((*world).deleteQueue)},
-	{2, onJob((*world).cancel)},
+	{2, onQueue(func(w *world, t *topic, q *queue) {
+		if len(q.jobs) > 0 { // also one behind an open record
+			w.cancel(t, q, pick(w, sorted(q.jobs)...))
+		}
+	})},
 	{2, onJob((*world).runNow)},
 	{2, onJob(func(w *world, t *topic, q *queue, j *job) { w.moveJob(t, q, j, pick(w, 5*time.Second, 24*time.Hour)) })},
 	{2, onQueue(func(w *world, t *topic, q *queue) {
@@ -75,6 +79,7 @@ var steps = []step{
 
 	{6, (*world).produceSomeNulls},
 	{5, (*world).transact},
+	{3, func(w *world, t *topic) { w.scan(pick(w, t.shown, t.base())) }},
 	{7, func(w *world, t *topic) { w.alterConfigs(t, w.drawPairs(), w.oneIn(4)) }},
 	{1, func(w *world, _ *topic) { w.createTopics(pick(w, topicNames...), pick(w, 1, 2), w.drawPairs()) }},
 	{1, func(w *world, t *topic) { w.createPartitions(t, pick(w, 2, 3)) }},
@@ -82,6 +87,7 @@ var steps = []step{
 	{1, (*world).deleteTopics},
 	{1, (*world).listStart},
 	{3, func(w *world, t *topic) { w.commit(t, pick(w, consumerNames...), max(t.lowest, w.anyOffset(t))) }},
+	{1, func(w *world, t *topic) { w.resetGroup(t, pick(w, consumerNames...)) }},
 	{1, onCursor((*world).deleteOffset)},
 	{1, func(w *world, _ *topic) { w.deleteGroup(pick(w, consumerNames...)) }},
 
@@ -155,8 +161,8 @@ func onQueue(run func(*world, *topic, *queue)) func(*world, *topic) {
 
 func onJob(run func(*world, *topic, *queue, *job)) func(*world, *topic) {
 	return onQueue(func(w *world, t *topic, q *queue) {
-		if len(q.jobs) > 0 {
-			run(w, t, q, pick(w, sorted(q.jobs)...))
+		if listed := filter(sorted(q.jobs), func(j *job) bool { return j.record.offset < t.stable() }); len(listed) > 0 {
+			run(w, t, q, pick(w, listed...))
 		}
 	})
 }

@@ -16,6 +16,7 @@ var stories = []func(w *world, t *topic, detour func() bool){
 	auditTrail, periodicJobs, redrivenLetters, overlappingBatches, formatSwitch,
 	changingPolicy, laggingCompaction, disputedLag, growingTopic, movedKeys, cutKeys, splitMajority, busyNeighbour,
 	groupCleanup, uniqueJobs, forgottenJobs, returningJobs, replayedTopic, lateCompaction, changingCompression, waitingTransactions,
+	heldReaders, abortedBytes, pendingOffsets,
 	jobsUnderTheCluster, jobsUnderTheirAge, undoneDeletion, crowdedRestore, sharedKeys,
 	sharedRequestIDs, claimedConsumers, readersQueue, mirroredTopic, importedTopic,
 }
@@ -38,7 +39,13 @@ func (w *world) tell(story func(*world, *topic, func() bool), hasDetours bool) {
 	w.createTopic(name, nil)
 	require.Contains(w.t, w.topics, name)
 	story(w, w.topics[name], func() bool { return hasDetours && w.oneIn(2) })
+	if t := w.topics[name]; t != nil && w.oneIn(3) {
+		w.transact(t)
+	}
 	w.wander(14, name)
+	for _, t := range sorted(w.topics) {
+		w.end(t, !w.oneIn(3))
+	}
 }
 
 // newQueue creates a queue with some jobs, each in its own batch.

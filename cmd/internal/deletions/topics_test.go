@@ -261,7 +261,7 @@ func (w *world) pack(compacted *topic) {
 	}
 	// The wait includes nodes that are down, and compaction needs the voters' agreement.
 	canWait := w.isSettled() && !slices.ContainsFunc(w.cluster.nodes, (*node).isDown)
-	canWait = canWait && (compacted == nil || compacted.transaction == nil) // a compaction waits for open records
+	canWait = canWait && !w.mayAwaitTransaction(compacted)
 	began := time.Now()
 	w.call(name, req.Topic, func(ctx context.Context, cl *client.Client) error {
 		res, err := logv1.NewTopicsClient(cl.Conn()).Erase(ctx, req)

@@ -154,7 +154,7 @@ func (m *model) canHave(t *topic, c record.TopicConfig) bool {
 	switch {
 	case t.breaksProtection(c), c.Partitions != t.config.Partitions && !m.canGrow(t, c):
 		return false
-	case c.KeepUnfinished && c.RetainSize == 0:
+	case c.KeepUnfinished && c.RetainSize == 0, c.AppendOnly && t.transaction != nil:
 		return false
 	case c.Keys == record.KeysNewest:
 		return len(m.queuesOf(t.base())) == 0 && !c.KeepUnfinished
