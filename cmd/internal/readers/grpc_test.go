@@ -143,8 +143,6 @@ func readDigest(r *round, q *query) (cell, error) {
 	}
 	hasSubject := func(r audit.Range) bool { return r.First <= subjectOffset && subjectOffset < r.Next }
 	switch {
-	case digest.Next == subjectOffset:
-		return gotEnd, nil
 	case digest.Next != endOffset:
 		return "", fmt.Errorf("the digest ends at offset %d", digest.Next)
 	case digest.From > subjectOffset:

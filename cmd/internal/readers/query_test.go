@@ -20,7 +20,7 @@ type query struct {
 	ctx       context.Context
 	topicName string // the topic's name as the reader gives it
 	isBare    bool   // topicName means several partitions
-	mustStop  bool   // the table says that the reader waits or ends at the subject
+	mustStop  bool   // the table says that the reader waits at the subject
 }
 
 // results are the records that a reader has got, in its order.
@@ -113,11 +113,6 @@ func (q *query) ofSelection(all results) (cell, error) {
 // ofRange is ofSelection for a reader that must also get the values after the subject. Without that condition, a reader
 // that returns nothing at all would pass for one that skips the subject.
 func (q *query) ofRange(all results) (cell, error) {
-	hasOlder := slices.ContainsFunc(all, func(r result) bool { return q.isOwn(r) && r.GetOffset() == olderOffset })
-	if q.mustStop && hasOlder && !slices.ContainsFunc(all, q.isLast) {
-		_, err := q.ofSelection(all)
-		return gotEnd, err
-	}
 	for offset := uint64(nextOffset); offset < endOffset; offset++ {
 		isThere := slices.ContainsFunc(all, func(r result) bool { return q.isOwn(r) && r.GetOffset() == offset })
 		if !isThere && !q.written(offset).GetTombstone() {

@@ -184,8 +184,8 @@ const patience = 200 * time.Millisecond
 // check compares one cell.
 func (r *round) check(column reader, q *query, want cell) {
 	q.ctx = testutil.Context(q.t, timeout)
-	q.mustStop = want == gotWaiting || want == gotEnd
-	if want == gotWaiting {
+	q.mustStop = want == gotWaiting
+	if q.mustStop {
 		q.ctx = testutil.Context(q.t, patience)
 	}
 	got, err := cellOf(column.read(r, q))

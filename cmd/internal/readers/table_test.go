@@ -33,7 +33,6 @@ const (
 	gotRefused        cell = "refused"
 	gotPartitioned    cell = "partitioned"
 	gotWaiting        cell = "waits"
-	gotEnd            cell = "ends"
 
 	yes cell = "yes"
 	no  cell = "no"
