@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/wire/record"
 )
@@ -44,7 +45,7 @@ func (m *simModel) judgeKafka(group []record.Part, from int) (out []machine.Part
 			o = m.judgeTransactional(t.name, group[0].Kafka)
 		}
 		if o.Verdict == machine.Accepted {
-			o = t.judgeSequence(group[0].Kafka, int32(countOf(group)))
+			o = t.judgeSequence(group[0].Kafka, int32(countOf(group)), group[0].Kafka.Opened != 0 && m.format >= entry.Format6)
 		}
 		for i := 0; i < len(group) && o.Verdict == machine.Accepted; i++ {
 			o.Verdict = t.judgeNulls(texts(group[i].Records))
@@ -61,8 +62,9 @@ func (m *simModel) judgeKafka(group []record.Part, from int) (out []machine.Part
 	return out
 }
 
-// judgeSequence is KF3: an idempotent batch is appended once, and in sequence.
-func (t *simTopic) judgeSequence(k *record.KafkaBatch, count int32) machine.PartOutcome {
+// judgeSequence is KF3: an idempotent batch is appended once, and in sequence. With mustBeOpen, it is no duplicate of a batch whose
+// transaction has ended.
+func (t *simTopic) judgeSequence(k *record.KafkaBatch, count int32, mustBeOpen bool) machine.PartOutcome {
 	var earlier []simKafkaBatch // of this producer, newest first
 	for _, b := range slices.Backward(t.kafkaBatches) {
 		if b.Principal == k.Principal && b.ProducerID == k.ProducerID && len(earlier) < kafkaWindow {
@@ -81,7 +83,11 @@ func (t *simTopic) judgeSequence(k *record.KafkaBatch, count int32) machine.Part
 		want = sequenceAfter(earlier[0].Sequence, earlier[0].count)
 	}
 	for _, b := range earlier {
-		if b.Epoch == k.Epoch && b.Sequence == k.Sequence && b.count == count {
+		isRepeated := b.Epoch == k.Epoch && b.Sequence == k.Sequence && b.count == count
+		if isRepeated && mustBeOpen && !t.records[b.offset].isOpen {
+			return machine.PartOutcome{Verdict: machine.Gap, Want: uint32(want)}
+		}
+		if isRepeated {
 			return machine.PartOutcome{Verdict: machine.Duplicate, Offset: b.offset}
 		}
 	}

@@ -25,6 +25,7 @@ type simTransactor struct {
 	producer, previous entry.Producer
 	ticket             uint64
 	state              machine.TransactionState
+	isExpired          bool // its timeout has aborted it, and no call has succeeded since
 	opened             uint64
 	enrolled           []string
 	records            []simLocation
@@ -112,6 +113,7 @@ func (m *simModel) call(c *entry.TransactionCall, newProducer entry.Producer) ma
 	v := m.callFor(x, c)
 	if v == machine.Accepted {
 		x.ticket = uint64(m.entry)
+		x.isExpired = false
 	}
 	return v
 }
@@ -122,6 +124,8 @@ func (m *simModel) callFor(x *simTransactor, c *entry.TransactionCall) machine.V
 	switch {
 	case c.Op == entry.InitProducer:
 		return m.initProducer(x, c)
+	case c.Producer == x.previous && x.isExpired && c.Op == entry.AbortTransaction:
+		return x.resume(c.Ticket)
 	case c.Producer == x.previous:
 		return machine.PreviousEpoch
 	case c.Producer != x.producer:
@@ -137,6 +141,16 @@ func (m *simModel) callFor(x *simTransactor, c *entry.TransactionCall) machine.V
 	case isOpen:
 		m.endTransaction(x, c, isCommit)
 	}
+	return machine.Accepted
+}
+
+// resume gives the producer its epoch back, as if it had aborted the expired transaction itself.
+func (x *simTransactor) resume(ticket uint64) machine.Verdict {
+	if ticket != x.ticket {
+		return machine.OldTicket
+	}
+	x.producer = x.previous
+	x.previous = entry.Producer{}
 	return machine.Accepted
 }
 
@@ -190,6 +204,7 @@ func (m *simModel) expire(c *entry.TransactionCall) machine.Verdict {
 	x.previous = x.producer
 	x.producer.Epoch++
 	x.ticket = uint64(m.entry)
+	x.isExpired = m.format >= entry.Format6
 	return machine.Accepted
 }
 

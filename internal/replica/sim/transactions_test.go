@@ -77,8 +77,11 @@ func (c *transactionClient) transact() bool {
 	op := entry.CommitTransaction
 	switch {
 	case !isCommit && c.rng.IntN(4) == 0:
-		c.pause(6 * time.Second) // the producer has died, and its successor may come too late
-		return false
+		c.pause(6 * time.Second)
+		if c.rng.IntN(2) == 0 {
+			return false // the producer has died, and its successor may come too late
+		}
+		op = entry.AbortTransaction // it has only paused, and may have timed out
 	case !isCommit:
 		op = entry.AbortTransaction
 	}
