@@ -25,7 +25,8 @@ import (
 //	LOGD_TEST_KAFKA_CALLS  the number of calls for each seed
 //
 // The broker needs node.id=1, log.retention.ms=-1 and group.initial.rebalance.delay.ms=0. It also needs a long
-// offsets.retention.check.interval.ms, since that check deletes empty groups, and a short log.cleaner.backoff.ms.
+// offsets.retention.check.interval.ms, since that check deletes empty groups, and a short log.cleaner.backoff.ms and
+// transaction.abort.timed.out.transaction.cleanup.interval.ms.
 func TestDifferential(t *testing.T) {
 	broker := os.Getenv("LOGD_TEST_KAFKA")
 	if broker == "" {
@@ -104,14 +105,15 @@ func (d *differ) run(calls int) {
 		// These have their own topics and groups.
 		{0, d.smallSizeLimits}, {0, d.largeSizeLimits}, {0, d.decompressedLimits}, {0, d.timestampBounds}, {0, d.appendTimes},
 		{0, d.compaction}, {0, d.recreatedTopic}, {0, d.offsetsTopic}, {0, d.abandonedCommit}, {0, d.abandonedJoin},
-		{0, d.transaction}, {0, d.rareDifferences},
+		{0, d.transaction}, {0, d.openEnds}, {0, d.timedOutTransaction}, {0, d.repeatAfterAbort}, {0, d.rareDifferences},
 	} {
 		step.run()
 		all = append(all, slices.Repeat([]func(){step.run}, step.weight)...)
 	}
-	for len(d.history) < calls {
+	for len(d.history) < calls*2/3 {
 		oneOf(d, all...)()
 	}
+	d.whileOpen(all, calls/3)
 	for _, api := range d.served {
 		require.True(d.t, d.sent[api.ApiKey], "no step sends %s", kmsg.NameForKey(api.ApiKey))
 	}

@@ -21,6 +21,7 @@ const diffLatest, diffEarliest, diffMaxTimestamp = -1, -2, -3
 
 type diffPartition struct {
 	start, end int64
+	open       []int64               // the offsets of the open records
 	batches    [2][]kafkabatch.Batch // those that each producer has appended
 }
 
@@ -211,11 +212,13 @@ func (d *differ) fetch() {
 	req.MinBytes = oneOf[int32](d, 0, 1, diffFetchBytes)
 	req.MaxWaitMillis = mostly[int32](d, 0, 5)
 	req.SessionEpoch = mostly[int32](d, -1, 0, 0, 3)
+	var notes []string
 	for _, name := range d.someTopics() {
 		topic := kmsg.FetchRequestTopic{Topic: name, TopicID: diffByID}
 		for _, index := range d.somePartitions(name) {
 			p := kmsg.NewFetchRequestTopicPartition()
 			p.Partition = index
+			notes = append(notes, d.partition(name, index).openNotes(req.IsolationLevel == diffCommitted)...)
 			p.FetchOffset = d.offset(name, index)
 			p.PartitionMaxBytes = diffFetchBytes
 			topic.Partitions = append(topic.Partitions, p)
@@ -226,7 +229,7 @@ func (d *differ) fetch() {
 	if only := req.Topics[0].Partitions; len(req.Topics) == 1 && len(only) == 1 && d.oneIn(3) {
 		*oneOf(d, &req.MaxBytes, &only[0].PartitionMaxBytes) = oneOf[int32](d, 0, 1, 100)
 	}
-	d.call(req, fmt.Sprint("session epoch ", req.SessionEpoch))
+	d.call(req, append(notes, fmt.Sprint("session epoch ", req.SessionEpoch))...)
 }
 
 // diffFetch returns a request by id that does not wait.
@@ -254,8 +257,9 @@ func (d *differ) listOffsets() {
 			within := d.firstTime + d.Int64N(diffTimeSpan)
 			at := mostly(d, oneOf(d, diffLatest, diffEarliest, diffMaxTimestamp, within, within, within), -4, -5, -6, 0, math.MaxInt64)
 			if at == diffMaxTimestamp && req.Version >= 7 && d.partition(name, index).start > 0 {
-				notes = []string{"max-timestamp after a trim"}
+				notes = append(notes, "max-timestamp after a trim")
 			}
+			notes = append(notes, d.partition(name, index).searchNotes(req, at)...)
 			for range mostly(d, 1, 1, 2) {
 				topic.Partitions = append(topic.Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: index, CurrentLeaderEpoch: -1, Timestamp: at})
 			}
@@ -270,7 +274,11 @@ func (d *differ) deleteRecords() {
 	for _, name := range d.someTopics() {
 		topic := kmsg.DeleteRecordsRequestTopic{Topic: name}
 		for _, index := range d.somePartitions(name) {
-			topic.Partitions = append(topic.Partitions, kmsg.DeleteRecordsRequestTopicPartition{Partition: index, Offset: d.offset(name, index)})
+			before := d.offset(name, index)
+			if p := d.partition(name, index); p.open != nil && (before == -1 || before > p.open[0]) {
+				before = p.open[0] // Kafka would delete the open record
+			}
+			topic.Partitions = append(topic.Partitions, kmsg.DeleteRecordsRequestTopicPartition{Partition: index, Offset: before})
 		}
 		req.Topics = append(req.Topics, topic)
 	}

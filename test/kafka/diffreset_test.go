@@ -18,6 +18,11 @@ func (d *differ) reset(g diffGroup) {
 	search := func(partition int32, at int64) int64 {
 		return d.kafka.ask(diffSearch(topic, partition, at)).(*kmsg.ListOffsetsResponse).Topics[0].Partitions[0].Offset
 	}
+	stable := func(partition int32) int64 {
+		req := diffSearch(topic, partition, diffLatest)
+		req.IsolationLevel = diffCommitted
+		return d.kafka.ask(req).(*kmsg.ListOffsetsResponse).Topics[0].Partitions[0].Offset
+	}
 	offset := max(d.offset(topic, 0), 0)
 	at := d.firstTime + d.Int64N(diffTimeSpan+100)
 	target := oneOf(d, []struct {
@@ -26,7 +31,7 @@ func (d *differ) reset(g diffGroup) {
 		find  func(partition int32) int64
 	}{
 		{"start", client.Bound{}, func(p int32) int64 { return search(p, diffEarliest) }},
-		{"end", client.BeforeEnd(0), func(p int32) int64 { return search(p, diffLatest) }},
+		{"end", client.BeforeEnd(0), stable},
 		{fmt.Sprint("offset ", offset), client.AtOffset(uint64(offset)), func(p int32) int64 {
 			return min(max(offset, search(p, diffEarliest)), search(p, diffLatest))
 		}},

@@ -7,8 +7,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
-
-	"github.com/logd-io/logd/internal/testutil/txntest"
 )
 
 // partitioners return a key's partition among n. luck is a random number, which is the same for all twins.
@@ -42,25 +40,6 @@ func (w *world) writeThroughKafka() {
 	writes, records := w.drawKafkaWrites()
 	w.noteKafkaWrites(writes)
 	require.NoError(w.t, w.kafka.ProduceSync(w.ctx, records...).FirstErr())
-}
-
-// transact writes to all twins in one transaction. While that is open, and after an abort, every key must have its old value.
-func (w *world) transact() {
-	writes, records := w.drawKafkaWrites()
-	producer := txntest.New(w.t, w.cluster.Kafka(), "twins").Write(records...)
-	defer producer.Close()
-	w.logf("that transaction is open")
-	for _, r := range writes {
-		w.readVersion(r.key)
-	}
-	if w.rand.IntN(2) == 0 {
-		w.logf("abort")
-		producer.Abort()
-		return
-	}
-	w.logf("commit")
-	producer.Commit()
-	w.noteKafkaWrites(writes)
 }
 
 func (w *world) noteKafkaWrites(writes []write) {

@@ -22,12 +22,13 @@ func (h histories) add(r write) { h[r.key] = append(h[r.key], r.value) }
 // model is what a topic without partitions and without compaction would hold.
 type model struct {
 	written   histories
-	compacted map[string]int // how many of a key's values were replaced before the last compaction
-	jobs      histories      // those that are unfinished
+	compacted map[string]int    // how many of a key's values were replaced before the last compaction
+	jobs      histories         // those that are unfinished
+	offsets   map[string]uint64 // of the transactions' group, by partition
 }
 
 func newModel() *model {
-	return &model{written: histories{}, compacted: map[string]int{}, jobs: histories{}}
+	return &model{written: histories{}, compacted: map[string]int{}, jobs: histories{}, offsets: map[string]uint64{}}
 }
 
 func (m *model) write(r write) { m.written.add(r) }

@@ -29,6 +29,7 @@ func (w *world) work() {
 	if !w.hasQueues {
 		return
 	}
+	w.endTransaction()
 	var done, retried []string
 	for _, key := range slices.Sorted(maps.Keys(w.model.jobs)) {
 		switch w.rand.IntN(5) {

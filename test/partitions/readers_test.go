@@ -71,6 +71,7 @@ func (f *follower) catchUp(want expectation) error {
 
 // check compares all readers of all twins with the model.
 func (w *world) check() {
+	w.endTransaction()
 	w.logf("check")
 	for _, tw := range w.twins {
 		want := w.model.expect(tw, false)

@@ -119,6 +119,7 @@ func (w *world) readVersion(key string) {
 // putIfUnchanged writes or deletes a key on the condition that it is still as it was last read, which may be long ago.
 func (w *world) putIfUnchanged() {
 	r, usesHTTP := w.someChange(), w.rand.IntN(2) == 0
+	w.awaitKey(r.key)
 	seen, isKnown := w.twins[0].versions[r.key]
 	if !isKnown {
 		w.readVersion(r.key)
@@ -135,6 +136,7 @@ func (w *world) putIfUnchanged() {
 
 func (w *world) putIfExistence() {
 	r, mustExist := w.someChange(), w.rand.IntN(2) == 0
+	w.awaitKey(r.key)
 	w.logf("write %v if its existence is %t", r, mustExist)
 	exists := w.model.newest(r.key) != tombstone
 	w.decide(r, exists == mustExist, func(tw *twin) bool {
@@ -191,6 +193,7 @@ func (w *world) grow(partitions uint32) {
 
 // compact packs and compacts the topics with keys. At all other times their lag forbids that, so followers can miss nothing.
 func (w *world) compact() {
+	w.endTransaction()
 	w.checkFollowers()
 	w.logf("compact")
 	w.model.compact()

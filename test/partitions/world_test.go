@@ -54,6 +54,7 @@ type world struct {
 	model     *model
 	twins     []*twin
 	growing   *twin
+	open      *transaction // or nil
 	hasQueues bool
 	values    int      // how many the test has made up
 	steps     []string // for the report of a failure

@@ -47,6 +47,8 @@ group.initial.rebalance.delay.ms=0
 log.cleaner.dedupe.buffer.size=8388608
 # A test waits for the cleaner, which by default looks every 15 s.
 log.cleaner.backoff.ms=200
+# Another waits for the timeout of a transaction, which by default is noticed every 10 s.
+transaction.abort.timed.out.transaction.cleanup.interval.ms=200
 # Kafka's retention goes by the records' timestamps, and tests write old ones.
 log.retention.ms=-1
 # This check deletes empty groups, which the comparison would see.
