@@ -201,6 +201,9 @@ func (m *simModel) finish(in simInput, mark *record.Mark, output *record.Part) {
 func (m *simModel) compareConsumers(actual *machine.Machine) (rule string, _ error) {
 	count := 0
 	for got := range actual.Consumers() {
+		if got.Consumer == simRelay { // see checkOpenRecords
+			continue
+		}
 		count++
 		c := m.consumers[got.Consumer]
 		if c == nil {

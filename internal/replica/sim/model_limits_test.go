@@ -80,6 +80,8 @@ func (m *simModel) admitsConsumers(isQueue bool, creators ...uint64) bool {
 	limit, share := m.limits.Cursors, m.limits.Share.Cursors
 	if isQueue {
 		limit, share = m.limits.Queues, m.limits.Share.Queues
+	} else if m.relayed != nil {
+		all++
 	}
 	for _, creator := range creators {
 		all++

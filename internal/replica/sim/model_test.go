@@ -45,6 +45,7 @@ type simModel struct {
 	jumpedBy simEntry      // the last jump
 
 	transactors map[string]*simTransactor // by transactional id
+	relayed     *record.Offset            // where simRelay is; nil until a transaction has created it
 	outcomes    *simTopic                 // of transactions. They have positions, but are in no list of topics
 }
 

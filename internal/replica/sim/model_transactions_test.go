@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"strings"
@@ -11,7 +12,7 @@ import (
 	"github.com/logd-io/logd/pkg/commitlog"
 )
 
-// The rules of transactions, from TRANSACTIONS.md in package replica. The model has no offsets of groups, and no limits.
+// The rules of transactions, from TRANSACTIONS.md in package replica. The model has one cursor of a group, and no limits.
 const (
 	ruleWhole       = "one entry decides a transaction"  // T1
 	ruleHidden      = "only committed records are read"  // T2
@@ -24,11 +25,19 @@ const (
 type simTransactor struct {
 	producer, previous entry.Producer
 	ticket             uint64
+	offsetsTicket      uint64
+	pending            *simPending // or nil
 	state              machine.TransactionState
 	isExpired          bool // its timeout has aborted it, and no call has succeeded since
 	opened             uint64
 	enrolled           []string
 	records            []simLocation
+}
+
+// simPending is an offset for simRelay that awaits its transaction's commit.
+type simPending struct {
+	offset  int64
+	addedBy simEntry
 }
 
 // simFate is what a transaction has done to a record.
@@ -107,15 +116,21 @@ func (m *simModel) call(c *entry.TransactionCall, newProducer entry.Producer) ma
 	case c.Op == entry.ExpireTransaction:
 		return m.expire(c)
 	case c.Op == entry.InitProducer && x == nil:
-		m.transactors[c.ID] = &simTransactor{producer: newProducer, ticket: uint64(m.entry)}
+		m.transactors[c.ID] = &simTransactor{producer: newProducer, ticket: uint64(m.entry), offsetsTicket: uint64(m.entry)}
 		return machine.Accepted
 	}
-	v := m.callFor(x, c)
-	if v == machine.Accepted {
+	before := x.producer
+	if v := m.callFor(x, c); v != machine.Accepted {
+		return v
+	}
+	if c.Op == entry.AddOffsets || c.Op == entry.AbortTransaction || x.producer != before {
+		x.offsetsTicket = uint64(m.entry)
+	}
+	if c.Op != entry.AddOffsets {
 		x.ticket = uint64(m.entry)
 		x.isExpired = false
 	}
-	return v
+	return machine.Accepted
 }
 
 func (m *simModel) callFor(x *simTransactor, c *entry.TransactionCall) machine.Verdict {
@@ -130,6 +145,8 @@ func (m *simModel) callFor(x *simTransactor, c *entry.TransactionCall) machine.V
 		return machine.PreviousEpoch
 	case c.Producer != x.producer:
 		return machine.Fenced
+	case c.Op == entry.AddOffsets:
+		return m.addOffset(x, c)
 	case c.Ticket != x.ticket:
 		return machine.OldTicket
 	case c.Op == entry.AddPartitions:
@@ -142,6 +159,29 @@ func (m *simModel) callFor(x *simTransactor, c *entry.TransactionCall) machine.V
 		m.endTransaction(x, c, isCommit)
 	}
 	return machine.Accepted
+}
+
+// addOffset accepts the call even if it refuses the offset.
+func (m *simModel) addOffset(x *simTransactor, c *entry.TransactionCall) machine.Verdict {
+	switch {
+	case c.Ticket != x.offsetsTicket:
+		return machine.OldTicket
+	case x.state != machine.TransactionOpen:
+		return machine.NotInTransaction
+	case m.topic(simRelay.Topic) != nil && (m.relayed != nil || m.admitsConsumers(false, 0)):
+		x.pending = &simPending{c.Offsets.Offsets[0].Offset, m.entry}
+	}
+	return machine.Accepted
+}
+
+// commitOffset moves simRelay. The offset that was sent last counts, whichever is committed last.
+func (m *simModel) commitOffset(p simPending) {
+	m.relayed = new(min(record.Offset(p.offset), record.Offset(len(m.topic(simRelay.Topic).records))))
+	for _, other := range m.transactors {
+		if other.pending != nil && other.pending.addedBy <= p.addedBy {
+			other.pending = nil
+		}
+	}
 }
 
 // resume gives the producer its epoch back, as if it had aborted the expired transaction itself.
@@ -160,7 +200,11 @@ func (x *simTransactor) isDescribedBy(outcome []byte, isCommit bool) bool {
 		return outcome == nil
 	}
 	o, err := entry.DecodeOutcome(outcome)
-	return err == nil && o.Transaction == x.name() && o.IsCommit == isCommit
+	var offsets []entry.OutcomeOffset
+	if isCommit && x.pending != nil {
+		offsets = append(offsets, entry.OutcomeOffset{Group: simRelay.Name, Topic: simRelay.Topic, Offset: x.pending.offset})
+	}
+	return err == nil && o.Transaction == x.name() && o.IsCommit == isCommit && slices.Equal(o.Offsets, offsets)
 }
 
 func (m *simModel) initProducer(x *simTransactor, c *entry.TransactionCall) machine.Verdict {
@@ -204,6 +248,7 @@ func (m *simModel) expire(c *entry.TransactionCall) machine.Verdict {
 	x.previous = x.producer
 	x.producer.Epoch++
 	x.ticket = uint64(m.entry)
+	x.offsetsTicket = x.ticket
 	x.isExpired = m.format >= entry.Format6
 	return machine.Accepted
 }
@@ -223,6 +268,10 @@ func (m *simModel) endTransaction(x *simTransactor, c *entry.TransactionCall, is
 	if isCommit {
 		x.state = machine.TransactionCommitted
 	}
+	if isCommit && x.pending != nil {
+		m.commitOffset(*x.pending)
+	}
+	x.pending = nil
 	x.enrolled = nil
 	x.records = nil
 }
@@ -257,7 +306,7 @@ func (o *oracle) checkCall(id string, c *entry.TransactionCall, got machine.Tran
 	switch x := m.transactors[c.ID]; {
 	case want == machine.OldTicket && got.Verdict != want:
 		o.violateLocked(ruleLate, "%s decides %q about %v in entry %d, with the ticket %d in place of %d", id, got.Verdict, c, o.applied, c.Ticket, x.ticket)
-	case got.Verdict != want, want == machine.Accepted && x != nil && (got.Producer != x.producer || got.Tickets.Calls != x.ticket):
+	case got.Verdict != want, want == machine.Accepted && x != nil && !x.isResultOf(c, got):
 		o.violateLocked(ruleWhole, "%s decides %+v about %v in entry %d; want %q and %+v", id, got, c, o.applied, want, x)
 	case want == machine.OldTicket:
 		o.counts.OldTickets++
@@ -281,9 +330,20 @@ func (o *oracle) checkCall(id string, c *entry.TransactionCall, got machine.Tran
 	return pub[1:]
 }
 
-// checkOpenRecords compares the open and aborted records with the model's, after each entry; mu is held.
+// isResultOf reports whether an accepted call has returned the producer and the ticket that x now has.
+func (x *simTransactor) isResultOf(c *entry.TransactionCall, got machine.TransactionResult) bool {
+	hasTicket := c.Op == entry.AddOffsets || got.Tickets.Calls == x.ticket
+	return got.Producer == x.producer && got.Tickets.Offsets == x.offsetsTicket && hasTicket
+}
+
+// checkOpenRecords compares the open and aborted records, and simRelay, with the model's, after each entry; mu is held.
 func (o *oracle) checkOpenRecords(m *machine.Machine) {
 	o.model.outcomes.raiseFloor(o.applied, m.Lowest)
+	if m.HasTopics() {
+		if got, want := m.Consumer(simRelay), o.model.relayed; (got == nil) != (want == nil) || got != nil && got.Next != *want {
+			o.violateLocked(ruleWhole, "after entry %d, the cursor %s is %+v; want offset %d", o.applied, simRelay, got, *cmp.Or(want, new(record.Offset)))
+		}
+	}
 	for _, name := range simLedgers {
 		t := o.model.topic(name)
 		if t == nil || o.found != nil {

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,6 +18,9 @@ import (
 
 // The topics of transactions. The first follows retention, and the second is compacted.
 var simLedgers = []string{"ledger", "balances"}
+
+// simRelay is the cursor for which all producers commit offsets.
+var simRelay = record.Consumer{Topic: simLedgers[0], Name: "relay"}
 
 // doomed is in the text of each record that its producer will abort or abandon.
 const doomed = "doomed"
@@ -41,7 +45,7 @@ type transactionClient struct {
 	*simWriter
 	id        string
 	producer  entry.Producer // zero: it must begin an epoch
-	ticket    uint64
+	tickets   machine.Tickets
 	sequences map[string]int32
 	late      []entry.TransactionCall // as they were sent on connections that it has given up since
 }
@@ -74,6 +78,10 @@ func (c *transactionClient) transact() bool {
 		c.deliverLate()
 		c.pause(time.Duration(c.rng.IntN(100)) * time.Millisecond)
 	}
+	offsets := &entry.GroupCommit{Group: simRelay.Name, Generation: -1, Offsets: []entry.GroupOffset{{Topic: simRelay.Topic, Offset: c.rng.Int64N(50)}}}
+	if c.rng.IntN(2) == 0 && !c.call(entry.TransactionCall{Op: entry.AddOffsets, Offsets: offsets}) {
+		return false
+	}
 	op := entry.CommitTransaction
 	switch {
 	case !isCommit && c.rng.IntN(4) == 0:
@@ -97,7 +105,10 @@ func (c *transactionClient) call(call entry.TransactionCall) bool {
 	call.ID = c.id
 	call.Producer = c.producer
 	for ; c.pause(time.Millisecond); c.pause(time.Duration(c.rng.IntN(100)) * time.Millisecond) {
-		call.Ticket = c.ticket
+		call.Ticket = c.tickets.Calls
+		if call.Op == entry.AddOffsets {
+			call.Ticket = c.tickets.Offsets
+		}
 		got, ok := machine.TransactionResult{}, false
 		if c.rng.IntN(10) > 0 { // otherwise it is stuck on the way
 			got, ok = c.send(call)
@@ -105,11 +116,11 @@ func (c *transactionClient) call(call entry.TransactionCall) bool {
 		switch {
 		case !ok:
 			c.late = append(c.late, call)
-			c.ticket = 0
+			c.tickets = machine.Tickets{}
 		case got.Verdict == machine.OldTicket:
-			c.ticket = got.Tickets.Calls
+			c.noteTickets(got.Tickets)
 		case got.Verdict == machine.Accepted:
-			c.ticket = got.Tickets.Calls
+			c.noteTickets(got.Tickets)
 			c.producer = got.Producer
 			return true
 		case got.Verdict != machine.Stale:
@@ -117,6 +128,10 @@ func (c *transactionClient) call(call entry.TransactionCall) bool {
 		}
 	}
 	return false
+}
+
+func (c *transactionClient) noteTickets(got machine.Tickets) {
+	c.tickets = machine.Tickets{Calls: cmp.Or(got.Calls, c.tickets.Calls), Offsets: cmp.Or(got.Offsets, c.tickets.Offsets)}
 }
 
 func (c *transactionClient) send(call entry.TransactionCall) (_ machine.TransactionResult, ok bool) {

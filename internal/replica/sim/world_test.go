@@ -194,6 +194,7 @@ func (w *world) add(id string) *simHost {
 	}
 	if w.opt.transactions {
 		h.limits.Max += uint32(len(simLedgers))
+		h.limits.Cursors++ // simRelay
 	}
 	if w.opt.configureHost != nil {
 		w.opt.configureHost(h)
