@@ -25,7 +25,7 @@ func (e *engine) loops() []func(context.Context, lead.Node) {
 	return []func(context.Context, lead.Node){
 		e.retention.Run,
 		e.ticks.Run,
-		(&upkeep.Transactions{ReadState: e.readState, Submit: e.submitOwnCall, Metrics: e.transactionMetrics, Logger: e.logger}).Run,
+		(&upkeep.Transactions{ReadState: e.readState, Submit: e.submitOwnCall, IsDiskTight: e.reserve.IsTight, Metrics: e.transactionMetrics, Logger: e.logger}).Run,
 		e.limitsLoop().Run,
 		upkeep.Queues{Dispatcher: e.consumers, Wanted: e.wantedLimits, Logger: e.logger}.Run,
 		upkeep.Groups{HasSpace: e.ticks.HasSpace, HasReader: e.consumers.HasReader, Logger: e.logger}.Run,

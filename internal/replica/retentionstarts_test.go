@@ -40,17 +40,22 @@ func (c *cluster) lowestOffset(topic string) int {
 	return int(offset)
 }
 
-// underEachLimit runs a test with the topics "read" and "other". Each keeps about 100 records if it gets 10 in each 10 seconds.
+type retentionLimit struct {
+	cluster replica.Retain
+	topic   record.TopicConfig
+}
+
+// eachLimit lets each of two topics keep about 100 records, if it gets 10 in each 10 seconds.
+var eachLimit = map[string]retentionLimit{
+	"the topic's size":   {topic: record.TopicConfig{RetainSize: 105 << 10}},
+	"the topic's age":    {topic: record.TopicConfig{RetainAge: 100 * time.Second}},
+	"the cluster's size": {cluster: replica.Retain{Bytes: 220 << 10}},
+	"the cluster's age":  {cluster: replica.Retain{Age: 100 * time.Second}},
+}
+
+// underEachLimit runs a test with the topics "read" and "other".
 func underEachLimit(t *testing.T, test func(t *testing.T, c sizedCluster)) {
-	for name, limit := range map[string]struct {
-		cluster replica.Retain
-		topic   record.TopicConfig
-	}{
-		"the topic's size":   {topic: record.TopicConfig{RetainSize: 105 << 10}},
-		"the topic's age":    {topic: record.TopicConfig{RetainAge: 100 * time.Second}},
-		"the cluster's size": {cluster: replica.Retain{Bytes: 220 << 10}},
-		"the cluster's age":  {cluster: replica.Retain{Age: 100 * time.Second}},
-	} {
+	for name, limit := range eachLimit {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			withSizes(t, 1, func(c *replica.Config) { c.Retain = limit.cluster }, func(t *testing.T, c sizedCluster) {

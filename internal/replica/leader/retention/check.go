@@ -156,9 +156,15 @@ func (x *planning) checkClusterSize(shared []*catalog.Topic, cuts []entry.Cut, r
 // measureTopics returns how many stored bytes each whole topic would keep with the given floors of its partitions. The
 // result goes by the topics' bare names. Records that cannot be read count as 0 bytes.
 func measureTopics(c *catalog.Catalog, v *catalog.View, partitions []*catalog.Topic, floors map[uint64]record.Position) (_ map[string]int64, unreadable error) {
+	uncounted := make(map[uint64]manifest.Uncommitted)
+	for _, t := range partitions {
+		if t.Transactions.IsUsed {
+			uncounted[t.ID] = t.Uncounted(c.View())
+		}
+	}
 	packed := c.Packs.Measure(v.Runs, func(id uint64) manifest.Rule {
 		if floor, isCounted := floors[id]; isCounted {
-			return manifest.Rule{Floor: floor}
+			return manifest.Rule{Floor: floor, Uncounted: uncounted[id]}
 		}
 		return manifest.Rule{Floor: math.MaxUint64}
 	})

@@ -114,7 +114,9 @@ func (p *Planner) decide(ctx context.Context, topics iter.Seq2[catalog.Topic, er
 			shared.add(&t, isShared)
 		}
 	}
-	if withPool {
+	if withPool && !p.Catalog.View().CanShow(&x.view.Manifest) {
+		x.note(errMoved) // the purge has forgotten aborted records that the packs of this plan still have
+	} else if withPool {
 		cuts := shared.shrink(ctx)
 		if len(cuts) > 0 && x.passes(x.checkClusterSize(shared.topics(), cuts, shared.rest, shared.freshBytes())) {
 			x.Cuts = append(x.Cuts, cuts...)
@@ -226,7 +228,7 @@ func (x *planning) floorForSize(t *catalog.Topic) record.Position {
 	return x.floorWithin(t, size+dirty)
 }
 
-// floorWithin is Catalog.FloorWithin, but keeps the newest batch. A larger batch than the limit would otherwise be gone
+// floorWithin is Catalog.FloorWithin, but keeps the newest committed batch. A larger batch than the limit would otherwise be gone
 // before anyone has read it.
 func (x *planning) floorWithin(t *catalog.Topic, bytes uint64) record.Position {
 	if t.Bytes <= bytes {
@@ -234,13 +236,23 @@ func (x *planning) floorWithin(t *catalog.Topic, bytes uint64) record.Position {
 	}
 	floor, err := x.Catalog.Space.FloorWithin(*t, bytes)
 	x.note(err)
-	if floor < t.PositionAfter {
+	if floor == t.Floor || x.leavesRecords(t, floor) {
 		return floor
 	}
-	if newest := uint64(x.bytesFrom(t, t.PositionAfter-1)); newest > bytes {
+	if newest := uint64(x.bytesFrom(t, floor-1)); newest > bytes {
 		return x.floorWithin(t, newest)
 	}
 	return t.Floor
+}
+
+// leavesRecords reports whether t has committed records from a floor on.
+func (x *planning) leavesRecords(t *catalog.Topic, floor record.Position) bool {
+	if floor >= t.PositionAfter || !t.Transactions.IsUsed {
+		return floor < t.PositionAfter
+	}
+	bytes, err := x.Catalog.Space.MostBytesFrom(*t, floor)
+	x.note(err)
+	return bytes > 0
 }
 
 // DeadAge returns the longest dead_age of the queues whose dead letters go to the named topic, or 0 if there is none.

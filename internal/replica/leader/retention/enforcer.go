@@ -126,6 +126,7 @@ func (e *Enforcer) Run(ctx context.Context, n lead.Node) {
 	cuts := newCutter(l)
 	lead.Repeat(ctx, roundPeriod, func(ctx context.Context) {
 		e.limitRounds.Begin()
+		e.noteWaits() // also on a follower, or it would take old waits for new ones once it leads
 		e.starts.sweep()
 		term, isLeader := n.Term()
 		if !isLeader {

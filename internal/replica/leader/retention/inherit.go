@@ -9,7 +9,7 @@ import (
 // beginTerm prepares the first deletion of a term. Each loop calls it before each round.
 //
 // Reports of starts live in the leader's memory, so a new leader does not know those of the last one. It treats the start of
-// every partition as just reported, unless no Kafka client has ever asked for a start in its topic.
+// every partition as just reported, unless no Kafka client has ever asked for a start in its topic. It also takes over the holds.
 func (l leader) beginTerm(term uint64) {
 	l.termMu.Lock()
 	defer l.termMu.Unlock()
@@ -21,7 +21,11 @@ func (l leader) beginTerm(term uint64) {
 	l.starts.divide(l.spareBytes())
 	c := l.cfg.Catalog
 	for t, err := range c.All() {
-		if err != nil || !t.HasRecords() || !mayHaveReaders(c, &t) {
+		if err != nil {
+			continue
+		}
+		l.inheritHold(&t)
+		if !t.HasRecords() || !mayHaveReaders(c, &t) {
 			continue
 		}
 		// Skip a partition whose first record was appended in this term. It was empty before, so no earlier leader can

@@ -46,6 +46,7 @@ func (l leader) keepUnfinished(ctx context.Context) {
 		}
 		all.begin(term)
 		l.beginTerm(term)
+		l.noteWaits()
 		isComplete := all.round(ctx)
 		l.keeperRounds.End(isComplete)
 	})

@@ -5,6 +5,7 @@ import (
 	"math"
 
 	"github.com/logd-io/logd/internal/replica/store/catalog"
+	"github.com/logd-io/logd/internal/replica/store/pack"
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
@@ -33,15 +34,21 @@ func limitByPacks(c *catalog.Catalog, t *catalog.Topic) (packedLimit, error) {
 	if extent, _ := c.Space.Extent(*t); extent.Stored <= uint64(size) {
 		return packedLimit{floor: t.Floor}, nil
 	}
-	floor, _ := c.Packs.FloorWithin(v.Runs, t.ID, t.Floor, size)
+	floor, _ := packedFloorWithin(c, v, t, t.Floor, size)
 	inLog, err := c.Space.BytesFrom(*t, v.Packed)
 	return packedLimit{floor: floor, awaitsFlush: t.PositionAfter > v.Packed, needsFlush: inLog > uint64(size)}, err
+}
+
+// packedFloorWithin is pack.Store.FloorWithin for the committed records of t.
+func packedFloorWithin(c *catalog.Catalog, v *catalog.View, t *catalog.Topic, floor record.Position, bytes int64) (_ record.Position, kept int64) {
+	floors, kept := c.Packs.FloorsWithin(v.Runs, []pack.Floor{{Topic: t.ID, Position: floor, Uncounted: t.Uncounted(v)}}, bytes)
+	return floors[0].Position, kept
 }
 
 // checkPackedSize returns nil if the packs keep the topic's retention.bytes above a floor. The size has record.MaxKafkaBatch more,
 // which exceeds any chunk.
 func checkPackedSize(c *catalog.Catalog, t *catalog.Topic, floor record.Position) error {
-	_, kept := c.Packs.FloorWithin(c.View().Runs, t.ID, floor, math.MaxInt64)
+	_, kept := packedFloorWithin(c, c.View(), t, floor, math.MaxInt64)
 	if kept >= t.Config.RetainSize-record.MaxKafkaBatch {
 		return nil
 	}

@@ -54,6 +54,8 @@ type partition struct {
 	limit  record.Position // no cut passes it
 	inLog  int64           // the size of its records in the log, before compression
 	share  float64         // how much of that the log stores
+
+	uncounted manifest.Uncommitted
 }
 
 func newPool(x *planning) *pool {
@@ -74,7 +76,7 @@ func (u usage) total() (bytes int64) {
 }
 
 func (p *pool) add(t *catalog.Topic, isMember bool) {
-	added := &partition{Topic: *t, inLog: p.bytesFrom(t, p.view.Packed), share: 1}
+	added := &partition{Topic: *t, inLog: p.bytesFrom(t, p.view.Packed), share: 1, uncounted: t.Uncounted(p.Catalog.View())}
 	p.unpacked += added.inLog
 	if t.Config.Compression == record.Zstd && added.inLog > 0 {
 		p.compressed = append(p.compressed, added)
@@ -189,7 +191,7 @@ func (p *pool) measureFresh() (total int64) {
 	}
 	packed := p.Catalog.Packs.Measure(p.view.Runs, func(id uint64) manifest.Rule {
 		if limit, hasFresh := limits[id]; hasFresh {
-			return manifest.Rule{Floor: limit}
+			return manifest.Rule{Floor: limit, Uncounted: p.byID[id].uncounted}
 		}
 		return manifest.Rule{Floor: math.MaxUint64}
 	})
@@ -272,7 +274,7 @@ func (p *pool) inLogAfter(t *partition, from record.Position) int64 {
 func (p *pool) packsAfter(runs manifest.Runs, from record.Position) usage {
 	u := p.Catalog.Packs.Measure(runs, func(id uint64) manifest.Rule {
 		if t := p.byID[id]; t != nil {
-			return manifest.Rule{Floor: max(t.Floor, from)}
+			return manifest.Rule{Floor: max(t.Floor, from), Uncounted: t.uncounted}
 		}
 		return manifest.Rule{Floor: math.MaxUint64}
 	})
@@ -288,7 +290,7 @@ func (p *pool) packsAfter(runs manifest.Runs, from record.Position) usage {
 func (p *pool) floorsOf(m *member, bytes int64) (floors []pack.Floor, kept int64) {
 	var end record.Position
 	for _, t := range m.partitions {
-		floors = append(floors, pack.Floor{Topic: t.ID, Position: t.Floor})
+		floors = append(floors, pack.Floor{Topic: t.ID, Position: t.Floor, Uncounted: t.uncounted})
 		end = max(end, t.PositionAfter)
 	}
 	inLogAfter := func(from record.Position) (n int64) {

@@ -9,7 +9,8 @@ import (
 )
 
 const (
-	// maxWaitingBytes is how many bytes of records, in all partitions together, may wait for readers beyond their limits.
+	// maxWaitingBytes is how many bytes of records, in all partitions together, may wait for reported starts beyond their
+	// limits. Any client can ask for a start. A hold needs a transaction, and only the disk bounds it.
 	maxWaitingBytes = 1 << 30
 	// The waiting records may also take at most 1/spareShare of the spare disk space. The rest stays free, since
 	// deleting them later may need space to rewrite a pack.
@@ -52,7 +53,8 @@ func (s *starts) admitAll(by mechanism, limits Limits, cuts []entry.Cut) (admitt
 // No floor passes an open record either (T6). The state machine would stop there too, but a checked cut must not go further
 // than its check, and a transaction may end between the two.
 func (s *starts) admit(by mechanism, limits Limits, cut entry.Cut) record.Position {
-	if t, err := s.catalog.FindID(cut.Topic); err == nil && cut.Floor > t.StablePosition() {
+	t, err := s.catalog.FindID(cut.Topic)
+	if err == nil && cut.Floor > t.StablePosition() {
 		cut.Floor = t.StablePosition()
 		if cut.Floor <= t.Floor {
 			return 0
@@ -61,17 +63,19 @@ func (s *starts) admit(by mechanism, limits Limits, cut entry.Cut) record.Positi
 	s.mu.Lock()
 	last := s.decided[by][cut.Topic]
 	s.decided[by][cut.Topic] = decision{Cut: cut, limits: limits, admitted: cut.Floor}
-	reported := cut.Floor
-	if reports := s.reports[cut.Topic]; len(reports) > 0 {
-		reported = reports[0].position
-	}
+	held := s.heldAt(t.Name)
+	reported := min(s.reports[cut.Topic].lowest(), held)
+	isHeld := held < cut.Floor
 	share := s.share
+	if isHeld {
+		share = s.heldShare
+	}
 	s.mu.Unlock()
 	if reported >= cut.Floor || share == 0 {
 		return cut.Floor
 	}
-	t, err := s.catalog.FindID(cut.Topic)
-	d := decision{Cut: cut, limits: limits, admitted: last.admitted, waitsAt: max(reported, t.Floor), waitingBytes: last.waitingBytes}
+	t = t.WithOpen() // open and aborted records take space too
+	d := decision{Cut: cut, limits: limits, admitted: last.admitted, waitsAt: max(reported, t.Floor), waitingBytes: last.waitingBytes, isHeld: isHeld}
 	if err != nil || d.waitsAt >= min(cut.Floor, t.PositionAfter) {
 		return cut.Floor
 	}
@@ -106,15 +110,19 @@ func (s *starts) admit(by mechanism, limits Limits, cut entry.Cut) record.Positi
 func (s *starts) divide(spare uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	var sizes []uint64
+	var all, unheld []uint64
 	for _, decided := range s.decided {
 		for _, d := range decided {
 			if d.waitingBytes > 0 {
-				sizes = append(sizes, d.waitingBytes)
+				all = append(all, d.waitingBytes)
+			}
+			if d.waitingBytes > 0 && !d.isHeld {
+				unheld = append(unheld, d.waitingBytes)
 			}
 		}
 	}
-	s.share = shareOf(sizes, min(spare/spareShare, maxWaitingBytes))
+	s.heldShare = shareOf(all, spare/spareShare)
+	s.share = min(s.heldShare, shareOf(unheld, maxWaitingBytes))
 }
 
 // shareOf returns the level to which the largest sizes must shrink to fit a budget, or the budget if all fit. It sorts sizes.

@@ -1,7 +1,9 @@
 package retention
 
 import (
+	"math"
 	"slices"
+	"sort"
 	"sync"
 	"time"
 
@@ -42,17 +44,40 @@ type starts struct {
 
 	// A decision is noted under mu before it is proposed. So a report either names the new floor, or makes it wait.
 	mu        sync.Mutex
-	reports   map[uint64][]reportedStart        // by the partition's id, oldest first; guarded by mu
+	reports   map[uint64]keptStarts             // by the partition's id; guarded by mu
+	holds     map[string]keptStarts             // for transactions, by the topic's bare name; guarded by mu
 	sweptAt   int64                             // the step in which ended reports were last dropped; guarded by mu
 	decided   [mechanisms]map[uint64]decision   // by the partition's id; guarded by mu
 	ageFloors map[time.Duration]record.Position // those that were proposed in this round; guarded by mu
 	share     uint64                            // how many bytes may wait in one partition; guarded by mu
+	heldShare uint64                            // the same, if they wait for a hold; guarded by mu
 }
 
-// reportedStart is the lowest start that was reported for a partition during one step.
-type reportedStart struct {
+// keptStart is a position that no floor passes before a step.
+type keptStart struct {
 	position record.Position
-	endsAt   int64 // a step
+	endsAt   int64
+}
+
+// keptStarts ascends by both position and end. A start that is neither lower nor longer than another would be redundant.
+type keptStarts []keptStart
+
+func (ks keptStarts) with(added keptStart) keptStarts {
+	covers := func(a, b keptStart) bool { return a.position <= b.position && a.endsAt >= b.endsAt }
+	if slices.ContainsFunc(ks, func(k keptStart) bool { return covers(k, added) }) {
+		return ks
+	}
+	ks = slices.DeleteFunc(ks, func(k keptStart) bool { return covers(added, k) })
+	i := sort.Search(len(ks), func(i int) bool { return ks[i].position > added.position })
+	return slices.Insert(ks, i, added)
+}
+
+// lowest returns the lowest position, or math.MaxUint64.
+func (ks keptStarts) lowest() record.Position {
+	if len(ks) == 0 {
+		return math.MaxUint64
+	}
+	return ks[0].position
 }
 
 // decision is a floor that retention has decided for a partition.
@@ -65,10 +90,11 @@ type decision struct {
 	// record waits.
 	waitsAt      record.Position
 	waitingBytes uint64
+	isHeld       bool // some of them wait for a hold
 }
 
 func newStarts(c *catalog.Catalog) *starts {
-	s := &starts{catalog: c, epoch: time.Now(), reports: make(map[uint64][]reportedStart)}
+	s := &starts{catalog: c, epoch: time.Now(), reports: make(map[uint64]keptStarts), holds: make(map[string]keptStarts)}
 	s.forgetDecisions()
 	return s
 }
@@ -113,18 +139,17 @@ func (e *Enforcer) floorToReport(t *catalog.Topic, d decision) record.Position {
 
 func (s *starts) step() int64 { return int64(time.Since(s.epoch) / reportStep) }
 
-// note adds a report; mu is held.
-func (s *starts) note(id uint64, start record.Position) {
-	endsAt := s.step() + int64(startLifetime/reportStep) + 1
-	// This report lasts longest, so it makes those of the same or a higher start redundant.
-	reports := slices.DeleteFunc(s.reports[id], func(r reportedStart) bool { return r.position >= start })
-	if len(reports) == 0 || reports[len(reports)-1].endsAt < endsAt {
-		reports = append(reports, reportedStart{start, endsAt})
-	}
-	s.reports[id] = reports
+// stepAfter returns the first step that begins after a lifetime.
+func (s *starts) stepAfter(lifetime time.Duration) int64 {
+	return int64((time.Since(s.epoch)+lifetime)/reportStep) + 1
 }
 
-// sweep drops the reports that have ended.
+// note adds a report; mu is held.
+func (s *starts) note(id uint64, start record.Position) {
+	s.reports[id] = s.reports[id].with(keptStart{start, s.stepAfter(startLifetime)})
+}
+
+// sweep drops the reports and holds that have ended.
 func (s *starts) sweep() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -133,10 +158,15 @@ func (s *starts) sweep() {
 		return
 	}
 	s.sweptAt = step
-	for id, reports := range s.reports {
-		s.reports[id] = slices.DeleteFunc(reports, func(r reportedStart) bool { return r.endsAt <= step })
-		if len(s.reports[id]) == 0 {
-			delete(s.reports, id)
+	dropEnded(s.reports, step)
+	dropEnded(s.holds, step)
+}
+
+func dropEnded[K comparable](all map[K]keptStarts, step int64) {
+	for key, ks := range all {
+		all[key] = slices.DeleteFunc(ks, func(k keptStart) bool { return k.endsAt <= step })
+		if len(all[key]) == 0 {
+			delete(all, key)
 		}
 	}
 }
@@ -168,8 +198,8 @@ func (s *starts) withdrawAgeFloors() {
 	s.ageFloors = nil
 }
 
-// admitAgeFloors divides common floors into those that may be proposed, and those that would pass a reported start. For
-// a blocked floor, ageCuts cuts the topics of that age one by one, so that only the reported partitions wait.
+// admitAgeFloors divides common floors into those that may be proposed, and those that would pass a reported start or a hold.
+// For a blocked floor, ageCuts cuts the topics of that age one by one, so that only those partitions wait.
 func (s *starts) admitAgeFloors(floors []entry.Floor) (admitted, blocked []entry.Floor) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -178,12 +208,22 @@ func (s *starts) admitAgeFloors(floors []entry.Floor) (admitted, blocked []entry
 		byAge[f.Age] = f.Position
 	}
 	isBlocked := make(map[time.Duration]bool)
-	for id, reports := range s.reports {
-		t, err := s.catalog.FindID(id)
+	check := func(t *catalog.Topic, kept keptStarts) {
 		age := t.FloorKey().Age
-		isPassed := max(reports[0].position, t.Floor) < min(byAge[age], t.PositionAfter)
-		if err == nil && isPassed && followsFloorOfAge(s.catalog, &t) {
+		isPassed := max(kept.lowest(), t.Floor) < min(byAge[age], t.PositionAfter)
+		if isPassed && followsFloorOfAge(s.catalog, t) {
 			isBlocked[age] = true
+		}
+	}
+	for id, reports := range s.reports {
+		if t, err := s.catalog.FindID(id); err == nil {
+			check(&t, reports)
+		}
+	}
+	for name, holds := range s.holds {
+		rows, _ := s.catalog.Rows(name) // a deleted topic has none
+		for i := range rows {
+			check(&rows[i], holds)
 		}
 	}
 	for _, f := range floors {

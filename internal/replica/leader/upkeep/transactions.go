@@ -20,6 +20,8 @@ const (
 	// ranges fill purgeFullness of a principal's share.
 	purgeInterval = 24 * time.Hour
 	purgeFullness = 0.5
+	// No size counts aborted records, so only a purge frees their space. While the disk is nearly full, it is due after this time.
+	shortPurgeInterval = time.Minute
 
 	// maxExpiries bounds the aborts of one round, so that they do not crowd out the producers.
 	maxExpiries = 4096
@@ -57,10 +59,11 @@ func NewTransactionMetrics(reg prometheus.Registerer) *TransactionMetrics {
 //
 // It measures monotonic time from when it first saw a transaction in its own term. So no clock and no outage aborts one early.
 type Transactions struct {
-	ReadState func(func(*machine.Machine))
-	Submit    func(entry.TransactionCall) (*batcher.PendingBatch, error)
-	Metrics   *TransactionMetrics
-	Logger    hclog.Logger
+	ReadState   func(func(*machine.Machine))
+	Submit      func(entry.TransactionCall) (*batcher.PendingBatch, error)
+	IsDiskTight func() bool
+	Metrics     *TransactionMetrics
+	Logger      hclog.Logger
 
 	term         uint64
 	seenAt       map[record.Transaction]time.Time
@@ -174,7 +177,11 @@ func (x *Transactions) purge(ctx context.Context, s *transactionState, n lead.No
 	}
 	// Open ranges may fill the table too. A purge for a few aborted ones would free nothing.
 	freesSpace := s.usage.RangeFullness >= purgeFullness && s.usage.AbortedRanges >= machine.MaxTransactionRanges/100
-	if !freesSpace && time.Since(x.abortedSince) < purgeInterval {
+	interval := purgeInterval
+	if x.IsDiskTight() {
+		interval = shortPurgeInterval
+	}
+	if !freesSpace && time.Since(x.abortedSince) < interval {
 		return
 	}
 	p, err := x.Submit(entry.TransactionCall{Op: entry.PurgeAborted})

@@ -141,14 +141,20 @@ func (m *Machine) commitOffset(t *Topic, commit *entry.GroupCommit, o *entry.Gro
 	return v
 }
 
-// judgeOffset returns Exists if the client may not adopt the cursor, Fenced if that has an exclusive owner, and StateFull if
-// the metadata does not fit. It changes nothing.
+// judgeOffset is judgeCursor for a client that the fence of a restore keeps out.
 func (s *topics) judgeOffset(t *Topic, commit *entry.GroupCommit, o *entry.GroupOffset) Verdict {
+	if IsRestoring(s.links, t.Name) {
+		return Restoring
+	}
+	return s.judgeCursor(t, commit, o)
+}
+
+// judgeCursor returns Exists if the client may not adopt the cursor, Fenced if that has an exclusive owner, and StateFull if
+// the metadata does not fit. It changes nothing.
+func (s *topics) judgeCursor(t *Topic, commit *entry.GroupCommit, o *entry.GroupOffset) Verdict {
 	name := record.Consumer{Topic: t.Name, Name: commit.Group}
 	c := s.consumers.Get(name)
 	switch {
-	case IsRestoring(s.links, t.Name):
-		return Restoring
 	case t.IsCopy():
 		return Mirrored
 	case len(o.Metadata) > record.MaxCommitMetadata:

@@ -114,7 +114,7 @@ func (e Editor) Append(a commitlog.Applied, p *record.Part, name record.Transact
 	m := e.m
 	t := e.Topic(a.Link.Topic)
 	if name != (record.Transaction{}) && len(p.Records) > 0 {
-		m.openRecords(t, name, p.Count, 0)
+		m.openRecords(t, name, p, 0)
 	}
 	m.noteKeys(t, p)
 	m.topics.link(t, new(a), p.Records)

@@ -21,7 +21,7 @@ func (m *Machine) copyTransaction(link int, id uint64, b *entry.Batch, result *R
 		s.doubt(link)
 	case !b.IsHole():
 		// The source has bounded the open ranges, and a refusal would stop the copy.
-		m.openRecords(s.byID.Edit(id), *p.CopiedFrom, p.Count, 0)
+		m.openRecords(s.byID.Edit(id), *p.CopiedFrom, p, 0)
 	}
 }
 

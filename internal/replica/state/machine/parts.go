@@ -73,7 +73,7 @@ func (m *Machine) decideParts(b *entry.Batch, index uint64, result *Result) Outc
 				m.schedule(p, t.Next, result)
 			}
 			if name := b.Transaction(from); name != (record.Transaction{}) {
-				m.openRecords(m.topics.byID.Edit(t.ID), name, p.Count, m.topics.transactions.ids.ofProducer(name.ProducerID).Owner)
+				m.openRecords(m.topics.byID.Edit(t.ID), name, p, m.topics.transactions.ids.ofProducer(name.ProducerID).Owner)
 			}
 			m.accept(t, b, i, index, result)
 		}
@@ -206,6 +206,9 @@ func (m *Machine) judgeRows(b *entry.Batch, group []record.Part, out []PartOutco
 			earlier[p.Topic] += record.Offset(p.Count)
 		}
 		v := s.checkWritable(p.Topic)
+		if k := group[0].Kafka; v == Restoring && k != nil && s.passesFence(record.Transaction{ProducerID: k.ProducerID, Opened: k.Opened}, p.Topic) {
+			v = Accepted
+		}
 		t := s.byName(p.Topic)
 		if v == Accepted && !b.IsHole() {
 			v = t.judgeAppendOnly(p)

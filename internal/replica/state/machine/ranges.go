@@ -6,6 +6,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"time"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -22,18 +23,28 @@ import (
 // MaxTransactionRanges bounds the open and aborted ranges together. It decides verdicts, so it is part of the format.
 const MaxTransactionRanges = 4_000_000
 
+// After a transaction, the readers that it has held get as long as it was open to catch up, within these bounds.
+const (
+	MinCatchUp = 5 * time.Minute
+	MaxCatchUp = 24 * time.Hour
+)
+
 // PartitionTransactions is what transactions have done in one partition.
 type PartitionTransactions struct {
 	// IsUsed is set by the first enrolment, and stays. The partition may have holes from then on.
 	IsUsed bool
 	// DecidedAt is the position after the last outcome that has ended open records here. A node that has reached it shows them.
 	DecidedAt record.Position
-	Open      manifest.OpenRanges // a checkpoint has them in a section of their own
+	// CatchUpUntil is the time, in unix ns, until which retention waits for the readers that ended transactions have held (T8).
+	// It is 0 before format 6.
+	CatchUpUntil int64
+	Open         manifest.OpenRanges // a checkpoint has them in a section of their own
 }
 
 func (p *PartitionTransactions) fields(c *row.Codec) {
 	c.Bool(1, &p.IsUsed)
 	row.Int(c, 2, &p.DecidedAt)
+	row.Int(c, 3, &p.CatchUpUntil)
 }
 
 // StablePosition returns the position of the partition's first open record, or math.MaxUint64. No floor passes it (T6).
@@ -77,6 +88,8 @@ func (r *openRow) fields(c *row.Codec) {
 	row.Int(c, 4, &r.Position)
 	row.Message(c, 5, &r.Transaction, entry.TransactionFields)
 	row.Int(c, 6, &r.Owner)
+	row.Int(c, 7, &r.Bytes)
+	row.Int(c, 8, &r.BytesAfter)
 }
 
 func abortedFields(r *manifest.AbortedRange, c *row.Codec) {
@@ -85,6 +98,8 @@ func abortedFields(r *manifest.AbortedRange, c *row.Codec) {
 	row.Int(c, 3, &r.To)
 	row.Int(c, 4, &r.Index)
 	row.Int(c, 5, &r.Owner)
+	row.Int(c, 6, &r.Bytes)
+	row.Int(c, 7, &r.BytesAfter)
 }
 
 func hashRow[R any](r *R, fields func(*R, *row.Codec)) uint64 {
@@ -109,15 +124,20 @@ func (t *Topic) continuedRange(name record.Transaction) (manifest.OpenRange, boo
 	return last, ok && last.Transaction == name && last.To == t.Next
 }
 
-// openRecords precedes the append of count records of a transaction to t, which is a row from Edit.
-func (m *Machine) openRecords(t *Topic, name record.Transaction, count uint32, owner uint64) {
+// openRecords precedes the append of a transaction's part to t, which is a row from Edit.
+func (m *Machine) openRecords(t *Topic, name record.Transaction, p *record.Part, owner uint64) {
 	r, isContinued := t.continuedRange(name)
 	if isContinued {
 		m.topics.transactions.ranges.countOpen(t.ID, r, -1)
 	} else {
 		r = manifest.OpenRange{Range: manifest.Range{From: t.Next}, Transaction: name, Position: m.Next, Owner: owner}
 	}
-	r.To = t.Next + record.Offset(count)
+	r.To = t.Next + record.Offset(p.Count)
+	if m.topics.Format >= entry.Format6 {
+		size := uint64(p.RecordBytes())
+		r.Bytes += size
+		r.BytesAfter = t.Bytes + size
+	}
 	m.topics.addOpen(t, r)
 }
 
@@ -152,7 +172,9 @@ func (m *Machine) decideRanges(t *Topic, name record.Transaction, isCommit bool)
 		ended = append(ended, r)
 		x.countOpen(t.ID, r, -1)
 		if !isCommit {
-			aborted = append(aborted, manifest.AbortedRange{Range: r.Range, Topic: t.ID, Index: m.Applied, Owner: r.Owner})
+			aborted = append(aborted, manifest.AbortedRange{
+				Range: r.Range, Topic: t.ID, Index: m.Applied, Owner: r.Owner, Bytes: r.Bytes, BytesAfter: r.BytesAfter,
+			})
 		}
 	}
 	t.Transactions.Open = t.Transactions.Open.Change(ended)
@@ -161,6 +183,19 @@ func (m *Machine) decideRanges(t *Topic, name record.Transaction, isCommit bool)
 	if len(x.firstOpen[name]) == 0 {
 		delete(x.firstOpen, name)
 	}
+}
+
+// allowCatchUp follows the end of a transaction's records in t, which is a row from Edit. now is the time of the outcome.
+func (s *topics) allowCatchUp(t *Topic, name record.Transaction, now int64) {
+	if s.Format < entry.Format6 {
+		return
+	}
+	var wasOpen time.Duration // unknown in a copy, and after a restore
+	if x := s.transactions.ids.ofProducer(name.ProducerID); x != nil && x.Transaction() == name {
+		wasOpen = time.Duration(now - x.OpenTime)
+	}
+	until := max(t.Transactions.CatchUpUntil, now+int64(max(wasOpen, MinCatchUp)))
+	t.Transactions.CatchUpUntil = min(until, now+int64(MaxCatchUp))
 }
 
 func (s *topics) addAborted(added ...manifest.AbortedRange) {

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/logd-io/logd/internal/replica/state/entry"
+	"github.com/logd-io/logd/internal/wire/record"
 )
 
 // IsRestoring reports whether the link belongs to an unfinished logd topic restore that covers the named topic or partition.
@@ -20,6 +21,18 @@ func IsRestoring(links []Link, name string) bool {
 		}
 	}
 	return false
+}
+
+// passesFence reports whether a transaction may use the named partition although its topic is being restored. That is so if it
+// has open records in that topic. The restore waits for those before it saves the topic, so the two would otherwise wait for each
+// other. No other transaction can get such records, so nothing is written once the restore has found none (U4).
+func (s *topics) passesFence(name record.Transaction, partition string) bool {
+	if s.Format < entry.Format6 || !IsRestoring(s.links, partition) {
+		return false
+	}
+	return slices.ContainsFunc(s.ownPartitionsOf(name), func(id uint64) bool {
+		return record.BaseTopic(s.byID.Get(id).Name) == record.BaseTopic(partition)
+	})
 }
 
 // IsPartlyRestored reports whether t is what an unfinished restore has copied so far. links must be of the same moment as t.

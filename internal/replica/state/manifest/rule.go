@@ -14,6 +14,8 @@ type Rule struct {
 	Erased Erasures
 	// Aborted records are retained as holes. They keep their offsets and positions, so that no reader takes them for a gap.
 	Aborted Aborted
+	// Uncounted is left out of the sizes that a measurement gives for the topic. Only limits on size set it.
+	Uncounted Uncommitted
 	// Pinned yields the offsets within a range that are retained below the floor, as ascending ranges that do not touch. It may be nil.
 	Pinned func(within Range) iter.Seq[Range]
 

@@ -105,10 +105,11 @@ type Catalog struct {
 	slots        map[string]*slot
 	laterSlots   int // how many of the slots are partitions other than 0
 	byID         map[uint64]*slot
-	successors   map[uint64]uint64     // the ids of restored partitions, by their former ids
-	withOpenByID map[uint64]struct{}   // the ids of the partitions with open records
-	largestParts map[string]int        // by the bare name; see LargestPart
-	names        *btree.BTreeG[string] // the keys of slots
+	successors   map[uint64]uint64          // the ids of restored partitions, by their former ids
+	withOpenByID map[uint64]struct{}        // the ids of the partitions with open records
+	waitedAt     map[uint64]record.Position // by id, the lowest stable position that has moved on since TakeWaits
+	largestParts map[string]int             // by the bare name; see LargestPart
+	names        *btree.BTreeG[string]      // the keys of slots
 	floors       machine.FloorIndex
 	readerWaits  readerWaits
 	journal      journal
@@ -153,6 +154,7 @@ func New(log Log) *Catalog {
 	c := &Catalog{
 		log: log, slots: make(map[string]*slot), byID: make(map[uint64]*slot), names: btree.NewOrderedG[string](degree),
 		floors: machine.NewFloorIndex(), withOpenByID: make(map[uint64]struct{}), successors: make(map[uint64]uint64),
+		waitedAt: make(map[uint64]record.Position),
 	}
 	c.Records = Records{c: c}
 	c.Keys = Keys{c: c, topicIDs: make(map[uint64]struct{}), tails: keyTails{byTopic: make(map[uint64]*keyTail), work: make(chan struct{}, 1)}}

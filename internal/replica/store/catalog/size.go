@@ -4,15 +4,17 @@ import (
 	"cmp"
 	"sort"
 
+	"github.com/logd-io/logd/internal/replica/state/manifest"
 	"github.com/logd-io/logd/internal/replica/store/pack"
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
 // BytesFrom returns the size of t's readable records from a position on, before compression. It counts whole batches.
+// Open and aborted records count only if t is from WithOpen.
 func (sp *Space) BytesFrom(t Topic, position record.Position) (_ uint64, err error) {
 	position = max(position, t.Floor)
-	if t.AllowsHoles() && position < sp.c.View().Packed && sp.c.Visibility(&t).IsSparse() {
-		return sp.compactedBytesFrom(&t, position)
+	if t.countsCommitted() || t.AllowsHoles() && position < sp.c.View().Packed && sp.c.Visibility(&t).IsSparse() {
+		return sp.summedBytesFrom(&t, position)
 	}
 	var p point
 	if position <= t.Floor {
@@ -26,16 +28,29 @@ func (sp *Space) BytesFrom(t Topic, position record.Position) (_ uint64, err err
 	return t.Bytes - p.bytes, nil
 }
 
-// compactedBytesFrom adds up chunks, since the running count of bytes includes what compaction has removed.
-func (sp *Space) compactedBytesFrom(t *Topic, position record.Position) (bytes uint64, _ error) {
+func (t *Topic) countsCommitted() bool { return t.Transactions.IsUsed && !t.seesOpen }
+
+// Uncounted returns the records of t that BytesFrom leaves out. v must be no older than t, or it could lack an abort.
+func (t *Topic) Uncounted(v *View) manifest.Uncommitted {
+	if !t.countsCommitted() {
+		return manifest.Uncommitted{}
+	}
+	return manifest.Uncommitted{Topic: t.ID, Open: t.Transactions.Open, Aborted: v.Aborted}
+}
+
+// summedBytesFrom adds up chunks, since the running count of bytes includes what compaction and aborts have removed.
+func (sp *Space) summedBytesFrom(t *Topic, position record.Position) (bytes uint64, _ error) {
 	err := sp.c.withView(t, func(v *View) error {
 		unpacked, err := sp.c.Records.seekIn(v, t, max(position, v.LogFloor()), anyTime)
 		if err != nil {
 			return err
 		}
-		packed, err := sp.c.Records.packsOf(t).RecordBytes(v.Runs, t.ID, position, t.PositionAfter)
+		uncounted := t.Uncounted(v)
+		inLog := t.Bytes - unpacked.bytes
+		inLog -= uncounted.BytesIn(manifest.Range{From: unpacked.offset, To: t.Next}, unpacked.bytes, inLog)
+		packed, err := sp.c.Records.packsOf(t).RecordBytes(v.Runs, t.ID, position, t.PositionAfter, uncounted)
 		if err == nil {
-			bytes = packed + t.Bytes - unpacked.bytes
+			bytes = packed + inLog
 		}
 		return err
 	})

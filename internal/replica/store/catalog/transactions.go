@@ -60,13 +60,42 @@ func StablePosition(partitions []Topic) record.Position {
 	return end
 }
 
-// noteOpen keeps the set of the partitions with open records up to date; mu is held.
-func (c *Catalog) noteOpen(t *machine.Topic) {
+// noteOpen follows a change of a partition, and keeps track of where its readers wait; mu is held.
+func (c *Catalog) noteOpen(before, t *machine.Topic) {
+	if before.StablePosition() < t.StablePosition() {
+		if _, hasEarlier := c.waitedAt[t.ID]; !hasEarlier {
+			c.waitedAt[t.ID] = before.StablePosition()
+		}
+	}
 	if t.HasOpenRecords() {
 		c.withOpenByID[t.ID] = struct{}{}
 	} else {
 		delete(c.withOpenByID, t.ID)
 	}
+}
+
+// Wait is a position at which a transaction has made the readers of a partition wait.
+type Wait struct {
+	Topic        string // the partition, as Topic.Name
+	Position     record.Position
+	CatchUpUntil int64 // as in machine.PartitionTransactions; 0 while they still wait
+}
+
+// TakeWaits returns where readers wait now, and where they have waited since the last call. So its one caller, retention, also
+// learns of a transaction that began and ended between two rounds.
+func (c *Catalog) TakeWaits() (waits []Wait) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for id := range c.withOpenByID {
+		t := &c.byID[id].staged
+		waits = append(waits, Wait{Topic: t.Name, Position: t.StablePosition()})
+	}
+	for id, position := range c.waitedAt {
+		t := &c.byID[id].staged
+		waits = append(waits, Wait{Topic: t.Name, Position: position, CatchUpUntil: t.Transactions.CatchUpUntil})
+	}
+	clear(c.waitedAt)
+	return waits
 }
 
 // FirstOpenPosition returns the position of the first open record in any topic, or math.MaxUint64.

@@ -80,6 +80,7 @@ func (c *Catalog) Load(m *machine.Machine) {
 	clear(c.successors)
 	clear(c.Keys.topicIDs)
 	clear(c.withOpenByID)
+	clear(c.waitedAt)
 	clear(c.largestParts)
 	clear(c.Keys.tails.byTopic)
 	wait.Wake(c.Keys.tails.work)
@@ -223,7 +224,7 @@ func (c *Catalog) put(t machine.Topic) {
 		added = record.Offset(t.Gaps().Count(0, t.Next))
 	}
 	c.Keys.tails.note(&t, added, c.View())
-	c.noteOpen(&t)
+	c.noteOpen(&s.staged, &t)
 	c.noteLargePart(&t)
 	if s.staged.ID != 0 && !retainsAlike(&s.staged, &t) {
 		c.rules.Add(1)
@@ -256,6 +257,7 @@ func (c *Catalog) remove(s *slot) {
 		delete(c.successors, id)
 	}
 	delete(c.withOpenByID, t.ID)
+	delete(c.waitedAt, t.ID)
 	delete(c.largestParts, t.Name) // partition 0 has the bare name, and all partitions go together
 	if t.HasKeys() {
 		delete(c.Keys.topicIDs, t.ID)

@@ -32,8 +32,9 @@ func (k *Chunk) share(count uint64) int64 {
 func (s *Store) Measure(runs manifest.Runs, rules manifest.Rules) *Usage {
 	u := &Usage{Topics: make(map[uint64]int64), Records: make(map[uint64]int64), Deleted: make(map[manifest.Number]int64)}
 	isUniform := func(k *Chunk) bool {
-		count, isWhole := k.retained(rules(k.Topic))
-		return isWhole || count == 0
+		rule := rules(k.Topic)
+		count, isWhole := k.retained(rule)
+		return isWhole && !rule.Uncounted.Overlaps(k.First, k.Next) || count == 0
 	}
 	for i := range runs {
 		run := &runs[i]
@@ -56,7 +57,7 @@ func (s *Store) Measure(runs manifest.Runs, rules manifest.Rules) *Usage {
 				allRows += k.rows(k.Count)
 			}
 			if count > 0 {
-				u.Topics[k.Topic] += int64(float64(k.share(count)) * factor)
+				u.Topics[k.Topic] += int64(float64(k.share(count)) * factor * k.committedShare(run, rule.Uncounted))
 			}
 			// The pack gets an entry even if a rewrite frees nothing. A purge finds erased records by that (S8).
 			if !isWhole {

@@ -13,11 +13,13 @@ import (
 type Floor struct {
 	Topic    uint64
 	Position record.Position
+	// Uncounted takes no part of a size.
+	Uncounted manifest.Uncommitted
 }
 
 // FloorWithin is FloorsWithin for one topic.
 func (s *Store) FloorWithin(runs manifest.Runs, topic uint64, floor record.Position, bytes int64) (_ record.Position, kept int64) {
-	floors, kept := s.FloorsWithin(runs, []Floor{{topic, floor}}, bytes)
+	floors, kept := s.FloorsWithin(runs, []Floor{{Topic: topic, Position: floor}}, bytes)
 	return floors[0].Position, kept
 }
 
@@ -68,27 +70,31 @@ func (s *Store) sizeChunks(run *manifest.Run, floors []Floor, mayJoin bool) (chu
 		if f.Position >= run.To {
 			continue
 		}
-		canJoin := func(k *Chunk) bool { return mayJoin && k.Position >= f.Position }
+		canJoin := func(k *Chunk) bool {
+			return mayJoin && k.Position >= f.Position && !k.storedOf(run, f.Uncounted).Overlaps(k.First, k.Next)
+		}
 		for k, err := range s.Chunks(run, f.Topic, f.Position, canJoin) {
 			if err == nil {
-				chunks = append(chunks, sizedChunk{floor: i, end: k.End, size: int64(float64(k.Stored) * factor)})
+				chunks = append(chunks, sizedChunk{floor: i, end: k.End, size: int64(float64(k.Stored) * factor * k.committedShare(run, f.Uncounted))})
 			}
 		}
 	}
 	return chunks
 }
 
-// RecordBytes returns the size, before compression, of a topic's batches that overlap the positions [from, to).
-func (s *Store) RecordBytes(runs manifest.Runs, topic uint64, from, to record.Position) (bytes uint64, _ error) {
+// RecordBytes returns the size, before compression, of a topic's batches that overlap the positions [from, to), without the
+// uncounted ones.
+func (s *Store) RecordBytes(runs manifest.Runs, topic uint64, from, to record.Position, uncounted manifest.Uncommitted) (bytes uint64, _ error) {
 	isWithin := func(k *Chunk) bool { return from <= k.Position && k.End <= to }
 	runs = runs.Between(from, to)
 	for i := range runs {
-		for k, err := range s.Chunks(&runs[i], topic, from, isWithin) {
+		canJoin := func(k *Chunk) bool { return isWithin(k) && !k.storedOf(&runs[i], uncounted).Overlaps(k.First, k.Next) }
+		for k, err := range s.Chunks(&runs[i], topic, from, canJoin) {
 			if err != nil {
 				return 0, err
 			}
 			if isWithin(k) {
-				bytes += uint64(k.recordBytes())
+				bytes += k.committedBytes(&runs[i], uncounted)
 				continue
 			}
 			if k.Position >= to {
@@ -99,13 +105,32 @@ func (s *Store) RecordBytes(runs manifest.Runs, topic uint64, from, to record.Po
 				return 0, err
 			}
 			for j := range batches {
-				if b := &batches[j]; from < b.PositionAfter() && b.Position < to {
+				if b := &batches[j]; from < b.PositionAfter() && b.Position < to && !uncounted.Overlaps(b.First, b.Next()) {
 					bytes += uint64(len(b.Records))
 				}
 			}
 		}
 	}
 	return bytes, nil
+}
+
+// storedOf returns those of some records that the chunk's pack holds. It has holes for the ones that were aborted before its plan.
+func (k *Chunk) storedOf(run *manifest.Run, x manifest.Uncommitted) manifest.Uncommitted {
+	return x.After(run.Packs[k.Pack].Planned)
+}
+
+// committedBytes returns the size of the chunk's records before compression, without the uncounted ones.
+func (k *Chunk) committedBytes(run *manifest.Run, uncounted manifest.Uncommitted) uint64 {
+	size := uint64(k.recordBytes())
+	return size - k.storedOf(run, uncounted).BytesIn(manifest.Range{From: k.First, To: k.Next}, k.BytesBefore, size)
+}
+
+// committedShare returns committedBytes as a fraction of all the chunk's records.
+func (k *Chunk) committedShare(run *manifest.Run, uncounted manifest.Uncommitted) float64 {
+	if uncounted == (manifest.Uncommitted{}) || k.recordBytes() == 0 {
+		return 1
+	}
+	return float64(k.committedBytes(run, uncounted)) / float64(k.recordBytes())
 }
 
 // withIndex returns the factor by which a run's index increases the size of its packs.
