@@ -5,6 +5,7 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/logd-io/logd/internal/base/syntax"
@@ -160,18 +161,18 @@ queue purge -topic orders -before 2h -yes mail`,
 				if err != nil {
 					return err
 				}
-				q, end, err := c.queue().Locate(ctx, at)
+				q, point, err := c.queue().Locate(ctx, at)
 				if jobrange.NeedsTime(err, at) {
 					return c.purgePartitions(ctx, q.GetLag(), at, *yes)
 				}
 				if err != nil {
 					return err
 				}
-				if err := c.ask(*yes, "Queue %s has a lag of %d. This cancels all its unfinished jobs below offset %d, also scheduled ones.", c.title(), q.GetLag(), end); err != nil {
+				if err := c.ask(*yes, "Queue %s has a lag of %d. This cancels all its unfinished jobs below offset %d, also scheduled ones.", c.title(), q.GetLag(), point.Offset); err != nil {
 					return err
 				}
 				return c.atLeader(ctx, func(ctx context.Context, t *client.Topic) error {
-					n, err := t.Queue(c.Name).PurgeBefore(ctx, end)
+					n, err := t.Queue(c.Name).PurgeBefore(ctx, point.Offset)
 					if err != nil {
 						return err
 					}
@@ -207,17 +208,17 @@ queue rewind -topic orders -to earliest -yes mail`,
 }
 
 func (c *consumerCall) rewindQueue(ctx context.Context, to syntax.Start, yes bool) error {
-	q, offset, err := c.queue().Locate(ctx, to)
+	q, point, err := c.queue().Locate(ctx, to)
 	if jobrange.NeedsTime(err, to) {
 		return c.rewindQueuePartitions(ctx, to, yes)
 	}
 	if err != nil {
 		return err
 	}
-	if err := c.ask(yes, "This moves queue %s from offset %d to %d. Every job from there on runs again, and no earlier one runs.", c.title(), q.GetFirstOpen(), offset); err != nil {
+	if err := c.ask(yes, "This moves queue %s from offset %d to %d. Every job from there on runs again, and no earlier one runs.", c.title(), q.GetFirstOpen(), point.Start); err != nil {
 		return err
 	}
-	q, err = c.queue().Rewind(ctx, offset, to.Exact)
+	q, err = c.queue().Rewind(ctx, point.Start, to.Exact)
 	if err != nil {
 		return err
 	}
@@ -244,7 +245,7 @@ func (c *consumerCall) purgePartitions(ctx context.Context, lag uint64, before s
 }
 
 func (c *consumerCall) rewindQueuePartitions(ctx context.Context, to syntax.Start, yes bool) error {
-	at, err := c.queue().LocateTime(ctx, to, c.env.Interactive && !yes)
+	at, err := c.queue().LocateRewindTime(ctx, to, c.env.Interactive && !yes)
 	if err != nil {
 		return err
 	}
@@ -258,6 +259,9 @@ func (c *consumerCall) rewindQueuePartitions(ctx context.Context, to syntax.Star
 }
 
 func appendTimeText(at time.Time) string {
+	if at.Equal(time.Unix(0, math.MaxInt64)) {
+		return "the end"
+	}
 	if at.Unix() <= 0 {
 		return "the earliest record"
 	}

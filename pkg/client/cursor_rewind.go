@@ -9,8 +9,9 @@ import (
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 
-// RewindTo is like Rewind for a Bound. The zero Bound is the lowest offset, and BeforeEnd(0) is the end. These two and AtTime
-// move the cursor in all partitions at once. Other bounds need the name of one partition.
+// RewindTo is like Rewind for a Bound. The zero Bound is the lowest offset, and BeforeEnd(0) is the end, or the first
+// record of an open Kafka transaction. These two and AtTime move the cursor in all partitions at once. Other bounds
+// need the name of one partition.
 func (c *Cursor) RewindTo(ctx context.Context, to Bound) (*logv1.Cursor, error) {
 	topic := c.client.Topic(c.topic)
 	// The leader's end comes after every acknowledged record.
@@ -19,15 +20,16 @@ func (c *Cursor) RewindTo(ctx context.Context, to Bound) (*logv1.Cursor, error) 
 		return nil, err
 	}
 	req := &logv1.RewindCursorRequest{Topic: c.topic, Cursor: c.name}
+	end := described.GetNext() - described.GetUndecided()
 	switch {
 	case topiclist.IsSum(described) && jobrange.IsTime(to.at):
 		req.Time = new(jobrange.UnixNano(to.at))
 	case to.at.FromEnd && described.GetGapOffsets() > 0 && !topiclist.IsSum(described):
 		var gaps []*logv1.OffsetRange
 		gaps, err = topic.Gaps(ctx)
-		req.Offset = apiconf.OverGaps(to.at, gaps, described.GetNext()).Resolve(described.GetLowest(), described.GetNext(), 0)
+		req.Offset = apiconf.OverGaps(to.at, gaps, end).Resolve(described.GetLowest(), end, 0)
 	case to.at.Time.IsZero():
-		req.Offset = to.at.Resolve(described.GetLowest(), described.GetNext(), 0)
+		req.Offset = to.at.Resolve(described.GetLowest(), end, 0)
 		err = topiclist.CheckSingle(described)
 	default:
 		req.Offset, err = topic.OffsetAt(ctx, to.at.Time)

@@ -171,18 +171,18 @@ func (q Queue) RedriveAll(ctx context.Context, limit uint64) (uint64, error) {
 	return sent.Total(), withCount(err, sent.Total())
 }
 
-// Locate returns the queue, and the offset of a point. A command fixes that offset before it asks, so that it does
+// Locate returns the queue, and the offsets of a point. A command fixes the offset before it asks, so that it does
 // what the user has confirmed.
-func (q Queue) Locate(ctx context.Context, at syntax.Start) (state *logv1.Queue, offset uint64, _ error) {
+func (q Queue) Locate(ctx context.Context, at syntax.Start) (state *logv1.Queue, _ jobrange.Point, _ error) {
 	err := q.atLeader(ctx, func(ctx context.Context, queue *client.Queue) (err error) {
 		state, err = queue.Describe(ctx)
 		return err
 	})
 	if err != nil {
-		return nil, 0, err
+		return nil, jobrange.Point{}, err
 	}
 	point, err := LocateInTopic(ctx, q.Connect, q.Topic, at)
-	return state, point.Offset, err
+	return state, point, err
 }
 
 // LocateTime replaces the offset of Locate if jobrange.NeedsTime says so. If a user has yet to confirm the topic's end, that is
@@ -196,6 +196,23 @@ func (q Queue) LocateTime(ctx context.Context, at syntax.Start, willAsk bool) (t
 		}
 		unixNano, err := jobrange.TimeOf(ctx, call, q.Topic, at)
 		t = time.Unix(0, unixNano)
+		return err
+	})
+	return t, err
+}
+
+// LocateRewindTime is LocateTime for a rewind. The cluster's time would lie beyond open records, so while the topic has any, its
+// end is left to the leader.
+func (q Queue) LocateRewindTime(ctx context.Context, at syntax.Start, willAsk bool) (time.Time, error) {
+	t, err := q.LocateTime(ctx, at, willAsk)
+	if err != nil || !at.FromEnd || !willAsk {
+		return t, err
+	}
+	err = q.Connect.ToLeader(ctx, func(ctx context.Context, leader *client.Client) error {
+		topic, err := leader.Topic(q.Topic).Describe(ctx)
+		if topic.GetUndecided() > 0 {
+			t = time.Unix(0, jobrange.UnixNano(at))
+		}
 		return err
 	})
 	return t, err

@@ -3,6 +3,7 @@
 package jobrange
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -29,7 +30,9 @@ func Over(conn grpc.ClientConnInterface) Call {
 // Point is an offset in a topic whose jobs lie in [Lowest, Next).
 type Point struct {
 	TopicID, Lowest, Next, Offset uint64
-	Gaps                          []*logv1.OffsetRange
+	// Start is Offset for a rewind. It counts back from the first open record, or the queue would skip the jobs of a later commit.
+	Start uint64
+	Gaps  []*logv1.OffsetRange
 }
 
 // Locate returns the point that at names. No job from at on lies below its offset.
@@ -44,8 +47,11 @@ func Locate(ctx context.Context, call Call, topic string, at syntax.Start) (Poin
 	if byCluster := time.Unix(0, o.GetNow()).Add(-at.Ago); at.Ago > 0 && byCluster.Sub(at.Time).Abs() > time.Minute {
 		return Locate(ctx, call, topic, syntax.Start{Time: byCluster})
 	}
-	offset := apiconf.OverGaps(at, o.GetGaps(), o.GetNext()).Resolve(o.GetLowest(), o.GetNext(), o.GetAtTime())
-	return Point{o.GetTopicId(), o.GetLowest(), o.GetNext(), offset, o.GetGaps()}, nil
+	resolve := func(end uint64) uint64 {
+		return apiconf.OverGaps(at, o.GetGaps(), end).Resolve(o.GetLowest(), end, o.GetAtTime())
+	}
+	stable := *cmp.Or(o.Stable, &o.Next)
+	return Point{o.GetTopicId(), o.GetLowest(), o.GetNext(), resolve(o.GetNext()), resolve(stable), o.GetGaps()}, nil
 }
 
 // Rewind restarts a queue at an offset. If retention has passed an offset that came from a search, and so is not exact, the

@@ -35,6 +35,7 @@ type move struct {
 	cursor    *machine.Consumer // nil: the group has not committed here
 	freeEpoch uint64            // as in entry.GroupOffset
 	to, next  uint64
+	stable    uint64 // the end for a reset to latest; beyond it, the group would skip the records of a later commit
 }
 
 // Reset moves a group's committed offsets. A dry run makes the same checks.
@@ -181,7 +182,7 @@ func (c *groupCall) planMove(t *catalog.Topic) (*move, error) {
 	if t.IsCopy() {
 		return nil, copyRefusal(t.Name)
 	}
-	m := &move{row: t.Name, cursor: c.Catalog.Consumers.Cursor(t.Name, c.name), next: uint64(t.Next)}
+	m := &move{row: t.Name, cursor: c.Catalog.Consumers.Cursor(t.Name, c.name), next: uint64(t.Next), stable: uint64(t.ReadEnd())}
 	if m.cursor == nil {
 		return m, nil
 	}

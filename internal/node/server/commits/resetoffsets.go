@@ -25,7 +25,7 @@ func (svc *Resets) locate(ctx context.Context, moves []*move, req *logv1.ResetGr
 	}
 	for i, m := range moves {
 		if found[i] < 0 {
-			// No record is that young. The end is the one from before the search, so the group skips no record that came since.
+			// No record is that young, not even an open one. The end is the one from before the search, so the group skips no record that came since.
 			m.to = m.next
 			continue
 		}
@@ -36,7 +36,7 @@ func (svc *Resets) locate(ctx context.Context, moves []*move, req *logv1.ResetGr
 			m.to = min(max(to.Offset, first), m.next)
 		case *logv1.ResetGroupRequest_BeforeEnd:
 			t, _ := svc.Catalog.Find(m.row) // the commit refuses a missing partition
-			m.to = max(first, uint64(t.Gaps().Back(record.Offset(m.next), to.BeforeEnd)))
+			m.to = max(first, uint64(t.Gaps().Back(record.Offset(m.stable), to.BeforeEnd)))
 		default:
 			m.to = first
 		}

@@ -33,6 +33,9 @@ func (s *Service) GetJobOffsets(ctx context.Context, req *logv1.TopicOffsetsRequ
 		resp.Lowest = uint64(t.Pins.From)
 	}
 	resp.Gaps = apiconf.GapRanges(t.Gaps().Within(record.Offset(resp.GetLowest()), t.Next))
+	if t.HasOpenRecords() {
+		resp.Stable = new(uint64(t.ReadEnd()))
+	}
 	if req.Time == nil {
 		return resp, nil
 	}

@@ -177,7 +177,7 @@ func (jobHandler) rewindOne(ctx context.Context, x *exchange, to syntax.Start) (
 		if err != nil {
 			return nil, err
 		}
-		to.Offset = point.Offset
+		to.Offset = point.Start
 	}
 	return jobrange.Rewind(ctx, x.backend.call, x.topic, x.name(), to.Offset, to.Exact)
 }
@@ -205,9 +205,14 @@ func (jobHandler) locate(ctx context.Context, x *exchange) error {
 	for _, g := range point.Gaps {
 		gaps = append(gaps, gapJSON{g.GetFirst(), g.GetNext()})
 	}
+	var start *uint64
+	if point.Start != point.Offset {
+		start = &point.Start
+	}
 	return x.respond(http.StatusOK, struct {
 		offsetsJSON
 		Offset uint64    `json:"offset"`
+		Start  *uint64   `json:"rewind_offset,omitempty"`
 		Gaps   []gapJSON `json:"gaps,omitempty"`
-	}{offsetsJSON{x.topic, point.TopicID, record.Offset(point.Lowest), record.Offset(point.Next)}, point.Offset, gaps})
+	}{offsetsJSON{x.topic, point.TopicID, record.Offset(point.Lowest), record.Offset(point.Next)}, point.Offset, start, gaps})
 }

@@ -20,7 +20,8 @@ type Change struct {
 	// Time is an append time that replaces Offset. Only ChangeAll takes it, and only for several partitions.
 	Time *int64
 
-	isWhole bool // it also covers the partitions that the topic gets while the entry is in flight
+	sparesOpen bool // Time places the consumer no further than the stable offset
+	isWhole    bool // it also covers the partitions that the topic gets while the entry is in flight
 }
 
 // Change commits c, and returns the consumer as it is afterwards; nil after entry.Remove. An offset outside the

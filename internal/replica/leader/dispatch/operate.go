@@ -9,6 +9,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/jobs"
 	"github.com/logd-io/logd/internal/replica/state/machine"
+	"github.com/logd-io/logd/internal/replica/state/manifest"
 	"github.com/logd-io/logd/internal/replica/store/pack"
 	"github.com/logd-io/logd/internal/wire/record"
 )
@@ -121,7 +122,7 @@ func (r *round) noteCancelled(from, to record.Offset) {
 }
 
 // Purge cancels the unfinished jobs below an offset; nil stands for the topic's end. An offset beyond that gives a
-// *commitlog.OutOfRangeError.
+// *commitlog.OutOfRangeError. It spares open records, which become jobs only with their commit.
 func (d *Dispatcher) Purge(ctx context.Context, name record.Consumer, before *record.Offset) (uint64, error) {
 	in, err := d.inspect(ctx, name)
 	if err != nil {
@@ -131,14 +132,83 @@ func (d *Dispatcher) Purge(ctx context.Context, name record.Consumer, before *re
 	if end > in.Topic.Next {
 		return 0, d.topics.Records.OutOfRange(in.Topic, end)
 	}
+	stable := min(end, in.Topic.ReadEnd())
 	// An entry drops a limited number of rows (M1). After a rewind no mark is accepted and the inspected table no longer
 	// changes, so the loop must end then too.
-	for accepted := uint64(1); accepted > 0 && in.Consumer.Jobs.HasBelow(end, record.Purge); {
-		accepted, err = in.commit(ctx, record.Purge, []record.Offset{end})
+	for accepted := uint64(1); accepted > 0 && in.Consumer.Jobs.HasBelow(stable, record.Purge); {
+		accepted, err = in.commit(ctx, record.Purge, []record.Offset{stable})
 		if err != nil {
 			return 0, err
 		}
 	}
-	_, count := in.table.Unfinished(0, end)
+	behind := in.betweenOpen(stable, end)
+	if err := in.cancelRanges(ctx, behind); err != nil {
+		return 0, err
+	}
+	var count uint64
+	for _, r := range append(behind, manifest.Range{To: stable}) {
+		_, n := in.table.Unfinished(r.From, r.To)
+		count += n
+	}
 	return count, nil
+}
+
+// betweenOpen returns the offsets from the stable one up to end that are not open.
+func (in *inspection) betweenOpen(stable, end record.Offset) (ranges []manifest.Range) {
+	from := stable
+	for open := range in.Topic.Transactions.Open.From(stable) {
+		if open.From >= end {
+			break
+		}
+		if from < open.From {
+			ranges = append(ranges, manifest.Range{From: from, To: open.From})
+		}
+		from = open.To
+	}
+	if from < end {
+		ranges = append(ranges, manifest.Range{From: from, To: end})
+	}
+	return ranges
+}
+
+// cancelRanges cancels the unfinished jobs in some ranges. A mark reaches only to the end of its row, and a row may split while
+// the mark is in flight. So it leaves a range only when that has no job left.
+func (in *inspection) cancelRanges(ctx context.Context, ranges []manifest.Range) error {
+	c := in.Consumer
+	for {
+		for len(ranges) > 0 && !hasUnfinished(c.Jobs, ranges[0]) {
+			ranges = ranges[1:]
+		}
+		if len(ranges) == 0 {
+			return nil
+		}
+		r, err := in.t.commit(ctx, c.Consumer, c.Epoch, func(r *round) { r.cancelRows(c, ranges) })
+		if err == nil {
+			_, err = checkVerdicts(c.Consumer, r.verdicts)
+		}
+		if err != nil || countAccepted(r.verdicts) == 0 { // as after a rewind
+			return err
+		}
+	}
+}
+
+func hasUnfinished(table *jobs.Table, r manifest.Range) bool {
+	_, count := table.Unfinished(r.From, r.To)
+	return count > 0
+}
+
+// cancelRows adds a Cancel for each row of unfinished jobs that c has in some ranges, as far as an entry has space.
+func (r *round) cancelRows(c *machine.Consumer, ranges []manifest.Range) {
+	for _, within := range ranges {
+		r.noteCancelled(within.From, within.To)
+		for state := range jobs.Dead {
+			for j, ok := c.Jobs.First(state, within.From); ok && j.Offset < within.To; j, ok = c.Jobs.First(state, min(j.End(), within.To)) {
+				if len(r.marks) >= entry.MaxJobMarks {
+					return
+				}
+				change := record.JobChange{End: min(j.End(), within.To)}
+				r.add(record.Mark{Consumer: c.Consumer, Epoch: c.Epoch, Offset: j.Offset, Action: record.Cancel, JobChange: change})
+			}
+		}
+	}
 }

@@ -120,7 +120,7 @@ func (t *term) changeRows(ctx context.Context, caller Caller, name record.Consum
 	case c.Offset != nil:
 		return &catalog.PartitionedError{Topic: name.Topic}
 	default:
-		starts, err := t.findStarts(ctx, name, views, c.Time)
+		starts, err := t.findStarts(ctx, name, views, c)
 		if err != nil {
 			return err
 		}
@@ -132,8 +132,9 @@ func (t *term) changeRows(ctx context.Context, caller Caller, name record.Consum
 	return cmp.Or(err, refusal(name, v))
 }
 
-// findStarts returns where a consumer begins in each partition: at an append time, or at the lowest offset for nil.
-func (t *term) findStarts(ctx context.Context, name record.Consumer, views []catalog.ConsumerView, at *int64) ([]entry.PartitionStart, error) {
+// findStarts returns where a consumer begins in each partition: at the time of c, or else at the lowest offset. The end is
+// the stable offset, or the consumer would skip the records of a later commit.
+func (t *term) findStarts(ctx context.Context, name record.Consumer, views []catalog.ConsumerView, c Change) ([]entry.PartitionStart, error) {
 	last := partitionOf(views[len(views)-1].Topic.Name)
 	if err := inPartition(name, last).Check(); err != nil {
 		return nil, err
@@ -149,7 +150,11 @@ func (t *term) findStarts(ctx context.Context, name record.Consumer, views []cat
 		if err != nil {
 			return err
 		}
-		atTime, err := t.offsetAt(ctx, view.Topic, *cmp.Or(at, new(int64)))
+		at := *cmp.Or(c.Time, new(int64))
+		atTime, err := t.offsetAt(ctx, view.Topic, at)
+		if at == math.MaxInt64 || c.sparesOpen {
+			atTime = min(atTime, view.Topic.ReadEnd())
+		}
 		start.Next = max(lowest, atTime)
 		return err
 	})

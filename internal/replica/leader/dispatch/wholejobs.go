@@ -102,7 +102,7 @@ func (d *Dispatcher) PurgeAll(ctx context.Context, caller Caller, name record.Co
 	views, err := t.lookupAll(ctx, name)
 	if existing := len(consumersIn(views)); 0 < existing && existing < len(views) {
 		// The next worker would otherwise create the missing queues at the lowest offset, and run their backlog.
-		create := Change{Op: entry.Ensure, Time: cmp.Or(before, new(int64(math.MaxInt64))), isWhole: true}
+		create := Change{Op: entry.Ensure, Time: cmp.Or(before, new(int64(math.MaxInt64))), sparesOpen: true, isWhole: true}
 		err = t.changeRows(ctx, caller, name, create, views)
 	}
 	if err != nil {

@@ -42,6 +42,7 @@ func (r *round) yieldRows() bool {
 		before = max(before, j.End())
 		excess--
 	}
+	before = min(before, r.Topic.ReadEnd()) // an open record is no job yet
 	if before > 0 {
 		r.yield(before)
 	}

@@ -132,15 +132,14 @@ export const offsetIn = (text) => /^#?\d[\d, _]*$/.test(text) ? Number(text.repl
 // locate returns the topic's offsets, and the offset of a point: an offset, earliest, latest, an append time or an age.
 export async function locate(name, point) {
   const topic = await offsetsOf(name);
-  const offset = offsetIn(point) ?? new Map([['earliest', topic.lowest_offset], ['latest', topic.next_offset]]).get(point) ??
-    (await list(`topics/${name}/records`, {from: point, until: topic.next_offset, n: 1, preview: 1})).records[0]?.offset ?? topic.next_offset;
+  const offset = offsetIn(point) ?? Math.min(Math.max((await locateJobs(name, point)).offset, topic.lowest_offset), topic.next_offset);
   return checkInside(topic, offset);
 }
 
 // locateJobs is locate as queues see the topic. Their pinned jobs lie below the records that others can read.
 export async function locateJobs(name, point) {
   const found = await get(`topics/${name}/locate`, {at: offsetIn(point) ?? point});
-  return checkInside(found, found.offset);
+  return checkInside(found, found.rewind_offset ?? found.offset);
 }
 
 function checkInside(topic, offset) {
