@@ -72,16 +72,25 @@ func (svc *Resets) Reset(ctx context.Context, req *logv1.ResetGroupRequest) (*lo
 	}
 	resp := &logv1.ResetGroupResponse{Name: c.name, IsNew: isNew}
 	for _, m := range moves {
-		resp.Partitions = append(resp.Partitions, m.toProto())
+		resp.Partitions = append(resp.Partitions, svc.describeMove(m))
 	}
 	return resp, nil
 }
 
-func (m *move) toProto() *logv1.ResetPartition {
+func (svc *Resets) describeMove(m *move) *logv1.ResetPartition {
 	topic, partition, _ := record.SplitPartition(m.row)
 	p := &logv1.ResetPartition{Topic: topic, Partition: uint32(partition), Committed: m.to, Next: m.next}
 	if m.cursor != nil {
 		p.Former = new(uint64(m.cursor.Next))
+	}
+	if t, err := svc.Catalog.Find(m.row); err == nil && uint64(t.Next) >= m.to { // the reset stands without these counts
+		moved := new(machine.Consumer)
+		moved.Next = record.Offset(m.to)
+		moved.Committed.IsLast = true
+		_, lag := svc.Catalog.Consumers.Backlog(t, moved, moved.Next)
+		p.Next = uint64(t.Next)
+		p.Held = lag.Held
+		p.Holes = p.GetNext() - m.to - lag.Records - lag.Held
 	}
 	return p
 }
