@@ -205,7 +205,7 @@ func (m *Machine) addPartitions(c *entry.TransactionCall, x TransactionalID, res
 	s := m.topics
 	verdicts := make([]Verdict, len(c.Partitions))
 	for i, name := range c.Partitions {
-		verdicts[i] = s.judgeEnrolment(name)
+		verdicts[i] = s.judgeEnrolment(&x, name)
 	}
 	if i := slices.IndexFunc(verdicts, func(v Verdict) bool { return v != Accepted }); i >= 0 {
 		return TransactionResult{Verdict: verdicts[i]}, verdicts
@@ -231,10 +231,12 @@ func (m *Machine) addPartitions(c *entry.TransactionCall, x TransactionalID, res
 	return r, verdicts
 }
 
-// judgeEnrolment returns Accepted if a transaction may write to the named partition.
-func (s *topics) judgeEnrolment(name string) Verdict {
+// judgeEnrolment returns Accepted if the transaction of x may write to the named partition.
+func (s *topics) judgeEnrolment(x *TransactionalID, name string) Verdict {
 	t := s.byName(name)
 	switch {
+	case t != nil && t.TakesTransactions() && s.passesFence(x.Transaction(), name):
+		return Accepted
 	case IsRestoring(s.links, name):
 		return Restoring
 	case t == nil:
@@ -272,7 +274,7 @@ func (m *Machine) addOffsets(c *entry.TransactionCall, x TransactionalID, result
 	byTopic := make(map[string]enrolment) // the last offset of a partition counts
 	for i := range commit.Offsets {
 		o := &commit.Offsets[i]
-		verdicts[i] = m.judgePending(judge, commit, o)
+		verdicts[i] = m.judgePending(x.Transaction(), judge, commit, o)
 		if verdicts[i] == Accepted {
 			byTopic[o.Topic] = enrolment{enrolmentKey{x.Producer.ID, commit.Group, o.Topic}, o.Offset, o.Metadata, commit.Creator, m.Applied}
 		}
@@ -312,13 +314,16 @@ func (m *Machine) pendingJudge(c *entry.GroupCommit) func(*Topic) Verdict {
 	}
 }
 
-func (m *Machine) judgePending(judge func(*Topic) Verdict, c *entry.GroupCommit, o *entry.GroupOffset) Verdict {
+func (m *Machine) judgePending(name record.Transaction, judge func(*Topic) Verdict, c *entry.GroupCommit, o *entry.GroupOffset) Verdict {
 	t := m.topics.byName(o.Topic)
 	if t == nil {
 		return NotFound
 	}
 	if v := judge(t); v != Accepted {
 		return v
+	}
+	if m.topics.passesFence(name, t.Name) {
+		return m.topics.judgeCursor(t, c, o)
 	}
 	return m.topics.judgeOffset(t, c, o)
 }
@@ -401,6 +406,7 @@ func (m *Machine) decideRecords(b *entry.Batch, o *entry.Outcome, partitions []u
 		t := m.topics.byID.Edit(id)
 		m.decideRanges(t, o.Transaction, o.IsCommit)
 		t.Transactions.DecidedAt = m.Next
+		m.topics.allowCatchUp(t, o.Transaction, b.Call.Time)
 	}
 	result.TouchedTopics = append(result.TouchedTopics, partitions...)
 }
