@@ -21,7 +21,12 @@ func ResolveAtLeader(ctx context.Context, topic *client.Topic, s syntax.Start) (
 	if err := cmp.Or(err, topiclist.CheckSingle(t)); err != nil {
 		return 0, err
 	}
-	return resolve(ctx, topic, s, client.Offsets{Lowest: t.GetLowest(), Next: t.GetNext() - t.GetUndecided()})
+	stable := t.GetNext() - t.GetUndecided()
+	offset, err := resolve(ctx, topic, s, client.Offsets{Lowest: t.GetLowest(), Next: stable})
+	if s.FromEnd { // as in a rewind, the queue must not skip the jobs of a later commit
+		offset = min(offset, stable)
+	}
+	return offset, err
 }
 
 // CreateQueue creates a queue, and fails if it exists. The topic's client must reach a proxy or the leader.

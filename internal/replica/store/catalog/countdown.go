@@ -6,6 +6,7 @@ import (
 	"math"
 
 	"github.com/logd-io/logd/internal/replica/state/manifest"
+	"github.com/logd-io/logd/internal/replica/store/pack"
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
@@ -35,6 +36,13 @@ func (rs *Records) CountDown(ctx context.Context, t Topic, c *Countdown) (read i
 		}
 	}
 	return read, context.Cause(ctx)
+}
+
+// Last returns the finished countdown of the last n records of t. It waits for the bucket.
+func (rs *Records) Last(ctx context.Context, t Topic, n uint64) (Countdown, error) {
+	c := Countdown{Offset: t.Next, Left: n}
+	_, err := pack.Await(ctx, pack.MaxWait, func() (int, error) { return rs.CountDown(ctx, t.NoWait(), &c) })
+	return c, err
 }
 
 // countWithin is CountDown, but takes the bytes that it reads from budget, and returns ErrUnfinished when that is spent.
