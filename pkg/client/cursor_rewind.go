@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/logd-io/logd/internal/clients/jobrange"
-	"github.com/logd-io/logd/internal/wire/apiconf"
 	"github.com/logd-io/logd/internal/wire/topiclist"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
@@ -24,10 +23,9 @@ func (c *Cursor) RewindTo(ctx context.Context, to Bound) (*logv1.Cursor, error) 
 	switch {
 	case topiclist.IsSum(described) && jobrange.IsTime(to.at):
 		req.Time = new(jobrange.UnixNano(to.at))
-	case to.at.FromEnd && described.GetGapOffsets() > 0 && !topiclist.IsSum(described):
-		var gaps []*logv1.OffsetRange
-		gaps, err = topic.Gaps(ctx)
-		req.Offset = apiconf.OverGaps(to.at, gaps, end).Resolve(described.GetLowest(), end, 0)
+	case to.at.Last > 0 && !topiclist.IsSum(described):
+		req.Offset, err = topic.OffsetOf(ctx, to)
+		req.Offset = min(req.Offset, end)
 	case to.at.Time.IsZero():
 		req.Offset = to.at.Resolve(described.GetLowest(), end, 0)
 		err = topiclist.CheckSingle(described)

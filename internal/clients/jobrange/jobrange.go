@@ -3,7 +3,6 @@
 package jobrange
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -30,16 +29,15 @@ func Over(conn grpc.ClientConnInterface) Call {
 // Point is an offset in a topic whose jobs lie in [Lowest, Next).
 type Point struct {
 	TopicID, Lowest, Next, Offset uint64
-	// Start is Offset for a rewind. It counts back from the first open record, or the queue would skip the jobs of a later commit.
+	// Start is Offset for a rewind. Counted from the end, it never passes an open record, or the queue would skip the jobs of a later commit.
 	Start uint64
 	Gaps  []*logv1.OffsetRange
 }
 
 // Locate returns the point that at names. No job from at on lies below its offset.
 func Locate(ctx context.Context, call Call, topic string, at syntax.Start) (Point, error) {
-	req := &logv1.TopicOffsetsRequest{Topic: topic, Time: at.UnixNano()}
 	o := new(logv1.TopicOffsetsResponse)
-	err := call(ctx, logv1.Jobs_GetOffsets_FullMethodName, req, o)
+	err := call(ctx, logv1.Jobs_GetOffsets_FullMethodName, apiconf.OffsetsRequest(topic, &at), o)
 	if err != nil {
 		return Point{}, err
 	}
@@ -47,11 +45,15 @@ func Locate(ctx context.Context, call Call, topic string, at syntax.Start) (Poin
 	if byCluster := time.Unix(0, o.GetNow()).Add(-at.Ago); at.Ago > 0 && byCluster.Sub(at.Time).Abs() > time.Minute {
 		return Locate(ctx, call, topic, syntax.Start{Time: byCluster})
 	}
-	resolve := func(end uint64) uint64 {
-		return apiconf.OverGaps(at, o.GetGaps(), end).Resolve(o.GetLowest(), end, o.GetAtTime())
+	offset := at.Resolve(o.GetLowest(), o.GetNext(), o.GetAtTime())
+	if o.AtLast != nil {
+		offset = o.GetAtLast()
 	}
-	stable := *cmp.Or(o.Stable, &o.Next)
-	return Point{o.GetTopicId(), o.GetLowest(), o.GetNext(), resolve(o.GetNext()), resolve(stable), o.GetGaps()}, nil
+	start := offset
+	if at.FromEnd && o.Stable != nil {
+		start = min(offset, o.GetStable())
+	}
+	return Point{o.GetTopicId(), o.GetLowest(), o.GetNext(), offset, start, o.GetGaps()}, nil
 }
 
 // Rewind restarts a queue at an offset. If retention has passed an offset that came from a search, and so is not exact, the

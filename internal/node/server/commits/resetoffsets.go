@@ -36,7 +36,11 @@ func (svc *Resets) locate(ctx context.Context, moves []*move, req *logv1.ResetGr
 			m.to = min(max(to.Offset, first), m.next)
 		case *logv1.ResetGroupRequest_BeforeEnd:
 			t, _ := svc.Catalog.Find(m.row) // the commit refuses a missing partition
-			m.to = max(first, uint64(t.Gaps().Back(record.Offset(m.stable), to.BeforeEnd)))
+			last, err := svc.Catalog.Records.Last(ctx, t, to.BeforeEnd)
+			if err != nil {
+				return err
+			}
+			m.to = max(first, min(uint64(last.Offset), m.stable))
 		default:
 			m.to = first
 		}

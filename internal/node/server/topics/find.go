@@ -36,6 +36,14 @@ func (s *Service) GetJobOffsets(ctx context.Context, req *logv1.TopicOffsetsRequ
 	if t.HasOpenRecords() {
 		resp.Stable = new(uint64(t.ReadEnd()))
 	}
+	if req.GetLast() > 0 {
+		c, err := s.Catalog.Records.Last(ctx, t, req.GetLast())
+		if err != nil {
+			return nil, err
+		}
+		// The count goes on by offsets among the pinned jobs.
+		resp.AtLast = new(max(uint64(t.Gaps().Back(c.Offset, c.Left)), resp.GetLowest()))
+	}
 	if req.Time == nil {
 		return resp, nil
 	}
