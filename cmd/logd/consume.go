@@ -102,6 +102,9 @@ consume -linearizable -from 4711`,
 					printed.Add(1)
 					return style.InPartition(partition).Line(r)
 				}
+				if o.Follow {
+					defer watchHolds(ctx, env, connect, *topic, longHold)()
+				}
 				if !hasCursor {
 					read := func(t *client.Topic, show showInPartition) error { return consume.RangePartitions(ctx, t, o, show) }
 					if style.JSON && !selectsRecords(fs) {
@@ -115,10 +118,14 @@ consume -linearizable -from 4711`,
 				if err := checkConsumer(name); err != nil {
 					return err
 				}
-				return consume.Cursor(ctx, connect, consume.CursorOptions{
+				err := consume.Cursor(ctx, connect, consume.CursorOptions{
 					Consumer: name, Follow: o.Follow, Ownership: owner, Limit: o.Limit, Out: env.Stdout, Line: line, Warnf: warnf(env),
 					IsImpatient: cli.IsSet(fs, "timeout"),
 				})
+				if err == nil && !o.Follow && o.Limit == 0 {
+					warnOfEarlyEnd(ctx, env, connect, *topic)
+				}
+				return err
 			}
 		},
 	}
