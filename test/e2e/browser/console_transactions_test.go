@@ -21,6 +21,15 @@ func endATransaction(t *testing.T, p person, brokers []string) {
 	p.sees("paid out")
 	require.False(t, showsOpenRecord())
 	p.produce(t, "payouts", 1)
+	p.call(t, "PUT", "topics/payouts/queues/pay")
+	p.call(t, "POST", "topics/payouts/cursors/audit/rewind?to=earliest")
+	p.call(t, "POST", "groups/payers/reset?topic=payouts&to=earliest")
+	for _, reader := range []string{"topics/payouts/queues/pay", "topics/payouts/cursors/audit", "groups/payers"} {
+		p.goTo("topics/payouts/consumers")
+		p.sees("Held", "payers", "audit")
+		p.goTo(reader)
+		p.sees("2 further records are held by the open Kafka transaction <b>till</b>")
+	}
 	p.goTo("topics/payouts?order=oldest")
 	p.sees(`under the transactional id "<b>till</b>"`, "2 offsets at the end wait for an open Kafka transaction")
 	p.click("an open Kafka transaction")
