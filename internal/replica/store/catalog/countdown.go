@@ -47,7 +47,7 @@ func (rs *Records) Last(ctx context.Context, t Topic, n uint64) (Countdown, erro
 
 // countWithin is CountDown, but takes the bytes that it reads from budget, and returns ErrUnfinished when that is spent.
 func (rs *Records) countWithin(t Topic, c *Countdown, budget *int) error {
-	if c.Left == 0 {
+	if c.Left == 0 || c.Offset == 0 {
 		return nil
 	}
 	lowest, err := rs.EstimateLowest(t)
