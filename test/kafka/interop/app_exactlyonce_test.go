@@ -83,13 +83,13 @@ func checkFlinkExactlyOnce(a *appTest) {
 	checkpoints := a.t.TempDir()
 	a.feedThroughKills(out, feed, func(broker string) *harness.Process {
 		args := []string{
-			broker, topic(a.t), "earliest", "EXACTLY_ONCE",
+			"UpperCase", broker, topic(a.t), "earliest", "EXACTLY_ONCE",
 			"execution.checkpointing.dir=file://" + checkpoints, "execution.checkpointing.externalized-checkpoint-retention=RETAIN_ON_CANCELLATION",
 		}
 		if last := a.lastCheckpoint(checkpoints); last != "" {
 			args = append(args, "execution.state-recovery.path=file://"+last)
 		}
-		return a.launchJava("flink", "UpperCase", args...)
+		return a.launchJava("flink", args...)
 	})
 	a.awaitCommits()
 	out.requireValues(formatEach("EVENT %d", a.inputs))
