@@ -22,13 +22,14 @@ type cursorJSON struct {
 	Next  record.Offset `json:"next_offset"`
 	Lag   uint64        `json:"lag"`
 	LagMs uint64        `json:"lag_ms"`
+	Held  uint64        `json:"held,omitempty"`
 	Owned bool          `json:"owned"`
 	// Partitions is set if Next and Lag are the sums of several.
 	Partitions uint32 `json:"partitions,omitempty"`
 }
 
 func cursorToJSON(c *logv1.Cursor) cursorJSON {
-	return cursorJSON{c.GetTopic(), c.GetName(), record.Offset(c.GetNext()), c.GetLag(), c.GetLagMs(), c.GetOwned(), c.GetPartitions()}
+	return cursorJSON{c.GetTopic(), c.GetName(), record.Offset(c.GetNext()), c.GetLag(), c.GetLagMs(), c.GetHeld(), c.GetOwned(), c.GetPartitions()}
 }
 
 // cursorHandler reads through cursors, and manages them.
