@@ -273,7 +273,7 @@ func receiveAll(queue *client.Queue, q *query) (cell, error) {
 		if err != nil {
 			return "", err
 		}
-		if described.GetJobs().GetReady()+described.GetJobs().GetDelayed() == 0 {
+		if described.GetJobs().GetReady()+described.GetJobs().GetDelayed()+described.GetHeld() == 0 {
 			break
 		}
 		jobs, err := queue.Receive(q.ctx, client.ReceiveOptions{Max: 100, Wait: 10 * time.Millisecond})
