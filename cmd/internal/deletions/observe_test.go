@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"iter"
+	"slices"
 	"strings"
 	"time"
 
@@ -68,8 +69,9 @@ func (m *model) readAll(ctx context.Context, c *client.Client, key string) (map[
 		s := &seenTopic{Topic: t, key: key, records: map[uint64]*logv1.Record{}, queues: map[string]seenQueue{}, cursors: map[string]uint64{}}
 		seen[modelName(t.Name)] = s
 		known := m.topics[modelName(t.Name)]
-		s.skipsHistory = known != nil && known.hidesHistory(key)
-		s.skipsScan = hidesRecords(m.partitionsOf(record.BaseTopic(t.Name)))
+		mayWait := known != nil && m.hasTransaction(known) && m.lacksRecords(known.base(), topics.Topics)
+		s.skipsHistory = mayWait || known != nil && known.hidesHistory(key)
+		s.skipsScan = mayWait || hidesRecords(m.partitionsOf(record.BaseTopic(t.Name)))
 		if err := cmp.Or(s.readRecords(ctx, c.Topic(t.Name)), s.readKey(ctx, c.Topic(t.Name).Key(key)), s.readWholeKey(ctx, c)); err != nil {
 			return nil, fmt.Errorf("topic %s: %w", t.Name, err)
 		}
@@ -87,6 +89,14 @@ func (m *model) readAll(ctx context.Context, c *client.Client, key string) (map[
 		}
 	}
 	return seen, nil
+}
+
+// lacksRecords reports whether the cluster has appended records of its own to a topic since the last check.
+func (m *model) lacksRecords(name string, listed []*logv1.Topic) bool {
+	return slices.ContainsFunc(listed, func(t *logv1.Topic) bool {
+		known := m.topics[modelName(t.Name)]
+		return record.BaseTopic(t.Name) == name && (known == nil || t.Next > known.next())
+	})
 }
 
 // readJobs returns those of a queue's listed jobs that can run.
