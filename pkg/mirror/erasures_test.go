@@ -155,13 +155,14 @@ func TestAnErasureByKeyTakesARecordThatIsOpenOnlyInTheCopy(t *testing.T) {
 	ctx, a, b := twoSites(t)
 	must(a.Topic("t").Ensure(ctx, client.TopicSettings{Keys: new(client.KeysHistory)}))
 	open := txntest.New(t, a.cluster.Kafka(), "t").Write(&kgo.Record{Topic: "t", Key: []byte("ann"), Value: []byte("secret")})
+	must(a.Topic("t").Produce(ctx, &logv1.Record{Key: []byte("bob"), Value: []byte("kept")}))
 	mirrorOnce(a, b)
 	b.awaitOpen(1)
 	open.Commit()
 	must(a.Topic("t").Trim(ctx, 1))
 	require.Zero(t, must(a.Topic("t").EraseKey(ctx, []byte("ann"))).Records)
 	require.Empty(t, mirrorOnce(a, b).Problems)
-	require.Len(t, must(b.records("t")), 1)
+	require.Len(t, must(b.records("t")), 2)
 	b.requireErased("t", map[uint64]bool{0: true})
 }
 
