@@ -154,16 +154,19 @@ func TestAnErasureByKeyTakesTheRecordsThatOnlyCopiesKeep(t *testing.T) {
 func TestAnErasureByKeyTakesARecordThatIsOpenOnlyInTheCopy(t *testing.T) {
 	ctx, a, b := twoSites(t)
 	must(a.Topic("t").Ensure(ctx, client.TopicSettings{Keys: new(client.KeysHistory)}))
+	kept := &logv1.Record{Key: []byte("bob"), Value: []byte("kept")}
+	must(a.Topic("t").Produce(ctx, kept))
+	mirrorOnce(a, b) // a first copy would start over after the trim
 	open := txntest.New(t, a.cluster.Kafka(), "t").Write(&kgo.Record{Topic: "t", Key: []byte("ann"), Value: []byte("secret")})
-	must(a.Topic("t").Produce(ctx, &logv1.Record{Key: []byte("bob"), Value: []byte("kept")}))
+	must(a.Topic("t").Produce(ctx, kept))
 	mirrorOnce(a, b)
 	b.awaitOpen(1)
 	open.Commit()
-	must(a.Topic("t").Trim(ctx, 1))
+	must(a.Topic("t").Trim(ctx, 2))
 	require.Zero(t, must(a.Topic("t").EraseKey(ctx, []byte("ann"))).Records)
 	require.Empty(t, mirrorOnce(a, b).Problems)
-	require.Len(t, must(b.records("t")), 2)
-	b.requireErased("t", map[uint64]bool{0: true})
+	require.Len(t, must(b.records("t")), 3)
+	b.requireErased("t", map[uint64]bool{1: true})
 }
 
 func TestAPromotionWaitsForTheSearchOfErasedKeys(t *testing.T) {

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/logd-io/logd/internal/testutil/kafkabatch"
@@ -122,6 +124,9 @@ func (d *differ) timedOutTransaction() {
 	d.await("logd's timeout", func() bool { return p.inLogd().State != "Ongoing" })
 	p.note = "commit after a timeout"
 	p.end(true)
+	// The timeout has renewed logd's ticket, so it asks the client to repeat the abort.
+	first := p.connection.ask(&kmsg.EndTxnRequest{TransactionalID: p.id, ProducerID: p.logdID}).(*kmsg.EndTxnResponse)
+	require.Equal(d.t, kerr.ConcurrentTransactions.Code, first.ErrorCode)
 	p.note = "abort after a timeout"
 	p.end(false)
 }
