@@ -107,6 +107,18 @@ func TestRetentionNoticesATransactionBetweenTwoRounds(t *testing.T) {
 	})
 }
 
+func TestANewTopicDoesNotInheritAHold(t *testing.T) {
+	withSizedTopic(t, record.TopicConfig{}, func(t *testing.T, c sizedCluster) {
+		c.beginTransaction("shop", "read").add(1, 10)
+		time.Sleep(2 * time.Second)
+		old := c.topic("read")
+		require.NoError(t, c.leader().r.DeleteTopic(t.Context(), "read", old.ID))
+		c.create("read", old.Config)
+		c.fill("read", 200)
+		require.Equal(t, 100, c.kept("read"))
+	})
+}
+
 func TestRetentionGoesOnWhileSomeTransactionIsAlwaysOpen(t *testing.T) {
 	withSizedTopic(t, record.TopicConfig{}, func(t *testing.T, c sizedCluster) {
 		var firsts []int // of the transactions, one in each minute

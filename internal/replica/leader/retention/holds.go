@@ -48,8 +48,10 @@ func (e *Enforcer) timeUntil(unixNano int64) time.Duration {
 
 // hold keeps the records from a position on, in the whole topic of the named partition; mu is held.
 func (s *starts) hold(partition string, position record.Position, lifetime time.Duration) {
-	topic := record.BaseTopic(partition)
-	s.holds[topic] = s.holds[topic].with(keptStart{position, s.stepAfter(lifetime)})
+	// A hold goes by id, or a new topic of the same name would wait too.
+	if first, err := s.catalog.Find(record.BaseTopic(partition)); err == nil {
+		s.holds[first.ID] = s.holds[first.ID].with(keptStart{position, s.stepAfter(lifetime)})
+	}
 }
 
 // heldAt returns the lowest position that is held in the named partition, or math.MaxUint64; mu is held.
@@ -57,5 +59,6 @@ func (s *starts) heldAt(partition string) record.Position {
 	if len(s.holds) == 0 {
 		return math.MaxUint64
 	}
-	return s.holds[record.BaseTopic(partition)].lowest()
+	first, _ := s.catalog.Find(record.BaseTopic(partition)) // a deleted topic has no hold
+	return s.holds[first.ID].lowest()
 }

@@ -45,7 +45,7 @@ type starts struct {
 	// A decision is noted under mu before it is proposed. So a report either names the new floor, or makes it wait.
 	mu        sync.Mutex
 	reports   map[uint64]keptStarts             // by the partition's id; guarded by mu
-	holds     map[string]keptStarts             // for transactions, by the topic's bare name; guarded by mu
+	holds     map[uint64]keptStarts             // for transactions, by the id of partition 0; guarded by mu
 	sweptAt   int64                             // the step in which ended reports were last dropped; guarded by mu
 	decided   [mechanisms]map[uint64]decision   // by the partition's id; guarded by mu
 	ageFloors map[time.Duration]record.Position // those that were proposed in this round; guarded by mu
@@ -94,7 +94,7 @@ type decision struct {
 }
 
 func newStarts(c *catalog.Catalog) *starts {
-	s := &starts{catalog: c, epoch: time.Now(), reports: make(map[uint64]keptStarts), holds: make(map[string]keptStarts)}
+	s := &starts{catalog: c, epoch: time.Now(), reports: make(map[uint64]keptStarts), holds: make(map[uint64]keptStarts)}
 	s.forgetDecisions()
 	return s
 }
@@ -162,11 +162,11 @@ func (s *starts) sweep() {
 	dropEnded(s.holds, step)
 }
 
-func dropEnded[K comparable](all map[K]keptStarts, step int64) {
-	for key, ks := range all {
-		all[key] = slices.DeleteFunc(ks, func(k keptStart) bool { return k.endsAt <= step })
-		if len(all[key]) == 0 {
-			delete(all, key)
+func dropEnded(all map[uint64]keptStarts, step int64) {
+	for id, ks := range all {
+		all[id] = slices.DeleteFunc(ks, func(k keptStart) bool { return k.endsAt <= step })
+		if len(all[id]) == 0 {
+			delete(all, id)
 		}
 	}
 }
@@ -220,8 +220,9 @@ func (s *starts) admitAgeFloors(floors []entry.Floor) (admitted, blocked []entry
 			check(&t, reports)
 		}
 	}
-	for name, holds := range s.holds {
-		rows, _ := s.catalog.Rows(name) // a deleted topic has none
+	for id, holds := range s.holds {
+		first, _ := s.catalog.FindID(id)
+		rows, _ := s.catalog.Rows(first.Name) // a deleted topic has none
 		for i := range rows {
 			check(&rows[i], holds)
 		}
