@@ -1,7 +1,6 @@
 package apiconf
 
 import (
-	"github.com/logd-io/logd/internal/base/syntax"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
@@ -20,14 +19,6 @@ func GapsOf(ranges []*logv1.OffsetRange) (gaps record.Gaps) {
 		gaps = append(gaps, record.Gap{From: record.Offset(r.GetFirst()), To: record.Offset(r.GetNext())})
 	}
 	return gaps
-}
-
-// OverGaps returns a start that counts back from end as far as at does without the gaps of a partition.
-func OverGaps(at syntax.Start, gaps []*logv1.OffsetRange, end uint64) syntax.Start {
-	if at.FromEnd && gaps != nil {
-		at.Last = end - uint64(GapsOf(gaps).Back(record.Offset(end), at.Last))
-	}
-	return at
 }
 
 // Records returns how many records a topic has at most: its readable offsets outside gaps.
