@@ -148,6 +148,29 @@ func TestTheLastRecordsLeaveOutHoles(t *testing.T) {
 	requireLast("bcde")
 }
 
+func TestRewindsCountRecordsToo(t *testing.T) {
+	t.Parallel()
+	r := startRangeCluster(t, "")
+	producer := txntest.New(t, r.brokers, "till")
+	for _, value := range []string{"a", "b", "c"} {
+		producer.Write(inBoth("k", value)...).Commit()
+		producer.Write(inBoth("k", "aborted")...).Abort()
+	}
+	r.ok("cursor rewind -topic one -to -2 audit")
+	require.Equal(t, "b\nc\n", r.ok("consume -topic one -cursor audit"))
+	r.ok("group reset -topic one -to -2 -yes billing")
+	require.Equal(t, "b\nc\n", r.ok("consume -topic one -cursor billing"))
+	require.Contains(t, r.ok("queue create -topic one -from -2 mail"), "from offset 2 on")
+	r.admin.ok("topic trim -before -2 -yes one")
+	require.Equal(t, "b\nc\n", r.ok("consume -topic one -from earliest"))
+
+	// The purge turns the aborted records into holes of the packs, and forgets their ranges.
+	r.admin.ok("erase -yes -wait -topic two:0 -offset 0")
+	for _, topic := range []string{"two:0", "two"} {
+		require.Equal(t, "b\nc\n", r.ok("consume -from -2 -topic "+topic))
+	}
+}
+
 func TestAnErasureByKeyDoesNotWaitForATransaction(t *testing.T) {
 	t.Parallel()
 	for _, flags := range []string{"", "-keys history", "-keys newest"} {
