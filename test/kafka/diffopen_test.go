@@ -67,7 +67,9 @@ func (d *differ) whileOpen(steps []func(), calls int) {
 		topics := []kmsg.OffsetFetchRequestTopic{{Topic: d.scratchTopic(), Partitions: []int32{0}}}
 		d.call(&kmsg.OffsetFetchRequest{Version: 7, Group: group, RequireStable: d.oneIn(2), Topics: topics}, "transaction")
 	}
-	write()
+	for range 4 {
+		write()
+	}
 	steps = slices.Concat(steps, []func(){write, write, write, fetchOffset})
 	for end := len(d.history) + calls; len(d.history) < end; {
 		oneOf(d, steps...)()
