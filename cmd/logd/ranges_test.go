@@ -158,7 +158,7 @@ func TestRewindsCountRecordsToo(t *testing.T) {
 	}
 	r.ok("cursor rewind -topic one -to -2 audit")
 	require.Equal(t, "b\nc\n", r.ok("consume -topic one -cursor audit"))
-	r.ok("group reset -topic one -to -2 -yes billing")
+	r.ok("group reset -topic one -to -2 billing")
 	require.Equal(t, "b\nc\n", r.ok("consume -topic one -cursor billing"))
 	require.Contains(t, r.ok("queue create -topic one -from -2 mail"), "from offset 2 on")
 	r.admin.ok("topic trim -before -2 -yes one")
