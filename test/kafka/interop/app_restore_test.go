@@ -6,6 +6,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/logd-io/logd/internal/testutil"
@@ -58,6 +59,21 @@ func checkStreamsRestore(a *appTest) {
 	a.t.Logf("%d inputs have %d results, and continue the %d counts of the first run", a.inputs, out.count(), restored)
 }
 
+// moveOffsetBehind deletes the stored offset of Connect's only task, and writes it again behind an open record. The worker
+// cannot do that itself: its task stands still while a record in that topic is open.
+func (a *appTest) moveOffsetBehind(job *txntest.Producer) {
+	stored := &appTopic{test: a, suffix: "-offsets"}
+	stored.catchUp(0)
+	require.NotEmpty(a.t, stored.partitions[0])
+	newest := stored.partitions[0][len(stored.partitions[0])-1]
+	plain, err := kgo.NewClient(kgo.SeedBrokers(a.sidecars[0]), kgo.DefaultProduceTopic(topic(a.t)+stored.suffix))
+	require.NoError(a.t, err)
+	defer plain.Close()
+	require.NoError(a.t, plain.ProduceSync(a.t.Context(), &kgo.Record{Key: newest.Key}).FirstErr())
+	a.holdReaders(job, stored.suffix, 1)
+	require.NoError(a.t, plain.ProduceSync(a.t.Context(), &kgo.Record{Key: newest.Key, Value: newest.Value}).FirstErr())
+}
+
 // checkConnectRestore requires that a worker reads all offsets of its predecessor, and repeats no row.
 func checkConnectRestore(a *appTest) {
 	const settings = "offset.storage.partitions=1"
@@ -74,11 +90,12 @@ func checkConnectRestore(a *appTest) {
 	address := net.JoinHostPort(a.Host(111), connectPort)
 	first := a.launchWorker(a.sidecars[1], address, settings)
 	(&connectCluster{test: a, workers: map[string]*harness.Process{address: first}}).configure(a.connectorFor(db))
-	a.feedThrough(out, feed, func() { a.holdReaders(job, "-offsets", 1) })
+	a.feedThrough(out, feed)
 	out.requireHistories(table, rowAfter)
 	a.stop(first, syscall.SIGTERM)
 	restored := a.inputs
 
+	a.moveOffsetBehind(job)
 	end := a.nextOffset(a.t, "-offsets")
 	second := a.launchWorker(a.sidecars[1], address, settings, verbose("connect.util.KafkaBasedLog"))
 	a.awaitLog(second, fmt.Sprintf("Behind end offset %d for %s-offsets-0", end, topic(a.t)), 1)

@@ -83,7 +83,7 @@ func (w *world) checkProducerGoesOn(t *testing.T, c client) {
 		{[]string{"begin", "offset 0"}, []string{"fail late", "abort"}}, // this send must first enrol its partition
 	} {
 		producer.do(steps.before...)
-		run(t, "", filepath.Join(*bin, "logd"), "transaction", "abort", "-address", w.Proxy[0].Addr, topic(t))
+		run(t, "", filepath.Join(*bin, "logd"), "transaction", "abort", "-yes", "-address", w.Proxy[0].Addr, topic(t))
 		producer.do(steps.after...)
 		want = append(want, fmt.Sprint(i))
 		producer.do("begin", "send "+want[i], "commit")
