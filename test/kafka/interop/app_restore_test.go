@@ -60,7 +60,7 @@ func checkStreamsRestore(a *appTest) {
 }
 
 // moveOffsetBehind deletes the stored offset of Connect's only task, and writes it again behind an open record. The worker
-// cannot do that itself: its task stands still while a record in that topic is open.
+// cannot do that itself: Debezium reads that topic to its end at each commit, and so waits for the record.
 func (a *appTest) moveOffsetBehind(job *txntest.Producer) {
 	stored := &appTopic{test: a, suffix: "-offsets"}
 	stored.catchUp(0)

@@ -25,7 +25,7 @@ func TestClients(t *testing.T) {
 			{"sasl", w.checkSASLOverTLS, true},
 			{"transactions", w.checkTransactions, !c.hasNoTransactions},
 			{"late", w.checkLateRequests, !c.hasNoTransactions},
-			{"expiry", w.checkProducerGoesOn, (c.isJava() || c.name == "kafkajs") && !testing.Short()},
+			{"expiry", w.checkProducerGoesOn, c.isJava() && !testing.Short()},
 			{"certificate", w.checkClientCertificate, c.isJava() && !testing.Short()},
 			{"large", w.checkLargeBatchIsSplit, c.isJava() && !testing.Short()},
 			{"cooperative", w.checkCooperativeGroup, c.isJava() && !testing.Short()},

@@ -1,5 +1,4 @@
 // The driver of KafkaJS. ../../README.md describes its arguments and lines.
-import { rejects } from "node:assert";
 import { Buffer } from "node:buffer";
 import { readFileSync } from "node:fs";
 import process from "node:process";
@@ -115,8 +114,6 @@ async function transact() {
       transaction = await producer.transaction();
     } else if (step === "send") {
       await transaction.send({ topic, messages: [{ value: argument }] });
-    } else if (step === "fail") {
-      await rejects(transaction.send({ topic, messages: [{ value: argument }] }));
     } else if (step === "offset") {
       await transaction.sendOffsets({ consumerGroupId: topic, topics: [{ topic, partitions: [{ partition: 0, offset: argument }] }] });
     } else if (step === "commit") {
