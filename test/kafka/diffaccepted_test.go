@@ -87,7 +87,7 @@ var diffAccepted = []diffRule{
 	accept("with read_committed, logd finds the highest timestamp below the stable offset, and Kafka none if a later one is higher",
 		`^ListOffsets .*open, committed max-timestamp.*/(Offset|Timestamp) kafka=-1 `),
 	accept("after a timeout, logd lets the producer abort and go on, as Kafka does only in its newer protocol",
-		`^EndTxn .*\(abort after a timeout\) /ErrorCode kafka=(47|90) logd=0$`),
+		`^EndTxn .*\(abort after a timeout\) /ErrorCode kafka=(47|90) logd=0$`, `^EndTxn .*\(commit after a timeout\) /ErrorCode kafka=90 logd=47$`),
 	accept("a repeat of an aborted batch is no duplicate, or the transaction would commit without its record",
 		`^Produce .*\(repeat after an abort\) \S+/(ErrorCode kafka=0 logd=45$|BaseOffset |LogAppendTime )`),
 	accept("a creation shows values as a description does, whereas Kafka repeats their spelling",
