@@ -153,7 +153,8 @@ export function cursorView(view) {
     const rewind = () => partitions
       ? askToRewindAll(view, cursor, 'Its readers will skip the unread records before that point, and get all later ones, even if they have read them.')
       : askToRewind(view, explainRewind);
-    const unread = !partitions && cursor.lag > 0 && await list(`topics/${topic}/records`, {from: next, n: 5, preview}, signal).catch(() => null); // optional
+    const n = Math.min(cursor.lag, 5); // a list of more would wait for the held records
+    const unread = !partitions && n > 0 && await list(`topics/${topic}/records`, {from: next, n, preview}, signal).catch(() => null); // optional
     return [
       tiles([...lagTiles(path, cursor), !partitions && ['Next offset', link(next, `topics/${topic}`, {order: 'oldest', from: next})]]),
       await heldNote(cursor, topic, signal),
