@@ -250,7 +250,7 @@ func (w *world) checkKey(t *topic, s *seenTopic) {
 	if len(want) > 0 && !t.records[want[len(want)-1]].isErased { // an erased value makes its key absent
 		isRight = s.newest != nil && s.newest.Offset == want[len(want)-1]
 	}
-	if !isRight || t.config.Keys == record.KeysHistory && !t.hidesHistory(s.key) && !slices.Equal(s.history, want) {
+	if !isRight || t.config.Keys == record.KeysHistory && !s.skipsHistory && !slices.Equal(s.history, want) {
 		w.violation("wrong key", "%s of %s should have the offsets %v; found %t, newest %d, history %v",
 			s.key, t.name, want, s.newest != nil, s.newest.GetOffset(), s.history)
 	}

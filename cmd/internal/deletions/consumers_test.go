@@ -264,6 +264,9 @@ func (w *world) rewindCursor(t *topic, name string, to uint64) {
 	}, func() {
 		w.checkUnused(t, name)
 		isAddedToGroup := t.cursors[name] == nil && w.isFromGroup(t, name)
+		if t.cursors[name] != nil || w.format >= entry.Format6 { // in format 5, a pending offset outlasts the cursor's creation
+			t.supersede(name)
+		}
 		t.moveCursor(name, to, false)
 		if isAddedToGroup {
 			t.cursors[name].isFromGroup = true
@@ -278,7 +281,6 @@ func (t *topic) moveCursor(name string, to uint64, isByGroup bool) {
 		c.isFromGroup = old.isFromGroup
 	}
 	t.cursors[name] = c
-	t.supersede(name)
 }
 
 func (w *world) deleteCursor(t *topic, name string) {

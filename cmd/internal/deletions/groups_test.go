@@ -148,6 +148,7 @@ func (w *world) commit(t *topic, name string, offset uint64) {
 		w.checkEmpty(name)
 		w.group(name).activeAt = time.Now()
 		t.moveCursor(name, min(offset, t.next()), true)
+		t.supersede(name)
 	})
 }
 
@@ -168,6 +169,7 @@ func (w *world) resetGroup(t *topic, name string) {
 				w.violation("not refused", "a reset has moved the native cursor %s/%s", p.name, name)
 			}
 			p.moveCursor(name, p.stable(), true)
+			p.supersede(name)
 		}
 	})
 }
