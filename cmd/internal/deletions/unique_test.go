@@ -28,7 +28,8 @@ func (w *world) addUnique(t *topic, key string) {
 	now := time.Now()
 	w.call("add unique", fmt.Sprintf("%s of %s at %d", key, t.name, t.next()), func(ctx context.Context, cl *client.Client) error {
 		_, err := logv1.NewJobsClient(cl.Conn()).Add(ctx, &logv1.AddJobsRequest{Jobs: []*logv1.NewJob{j}})
-		if apierr.ReasonOf(err) == apierr.ReasonConflict && len(t.history(key)) == 0 {
+		isPinned := w.sparesJobs() && slices.ContainsFunc(t.withKey(key), func(r *item) bool { return r.deletedBy == nil && t.hasJob(r) })
+		if apierr.ReasonOf(err) == apierr.ReasonConflict && len(t.history(key)) == 0 && !isPinned {
 			w.violation("wrong key", "%s of %s is free, but: %v", key, t.name, err)
 		}
 		return expect(expect(err, apierr.ReasonConflict), apierr.ReasonNotSent) // the index may be incomplete
