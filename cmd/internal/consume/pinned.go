@@ -7,13 +7,11 @@ import (
 	"fmt"
 	"slices"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"github.com/logd-io/logd/internal/clients/cli"
 	"github.com/logd-io/logd/internal/clients/leaderconn"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"
 )
 
@@ -63,7 +61,8 @@ func Export(ctx context.Context, connect *cli.Connect, topic *client.Topic, name
 		return err
 	}
 	// Whoever may not list a queue can still export a topic without pinned jobs.
-	if errors.Is(e.listErr, errHiddenQueues) || status.Code(e.listErr) == codes.PermissionDenied {
+	info, _ := apierr.From(e.listErr)
+	if errors.Is(e.listErr, errHiddenQueues) || errors.As(info.Err(), new(apierr.PermissionDenied)) {
 		if now, err := describe(ctx, leader, name); err == nil && !hasPinned(partitions) && !hasPinned(now) {
 			return nil
 		}
