@@ -78,10 +78,11 @@ func call(c *ClientWithResponses) {
 	must(c.AppendRecordsWithBodyWithResponse(ctx, topic, &AppendRecordsParams{LogdDelay: new("1h")}, raw, strings.NewReader("later")))
 	equal(must(c.GetJobWithResponse(ctx, topic, "q", 2, nil)).JSON200.State, "scheduled")
 	equal(len(must(c.ListJobsWithResponse(ctx, topic, "q", nil)).JSON200.Jobs), 1)
+	equal(must(c.MoveJobsWithResponse(ctx, topic, "q", &MoveJobsParams{Offsets: new("2"), Due: "2h"})).JSON200.Count, 1)
 	equal(must(c.RedriveJobsWithResponse(ctx, topic, "q", &RedriveJobsParams{Offsets: new("2")})).JSON200.Count, 1)
 	cancelledJob := "2"
 	equal(must(c.CancelJobsWithResponse(ctx, topic, "q", &CancelJobsParams{Offsets: &cancelledJob})).JSON200.Count, 1)
-	equal(must(c.MoveJobsWithResponse(ctx, topic, "q", &MoveJobsParams{Offsets: &cancelledJob, Due: "1m"})).JSON200.Count, 0)
+	equal(must(c.MoveJobsWithResponse(ctx, topic, "q", &MoveJobsParams{Offsets: &cancelledJob, Due: "1m"})).StatusCode(), 409)
 	equal(must(c.RewindQueueWithResponse(ctx, topic, "q", &RewindQueueParams{To: "earliest"})).JSON200.Lag, 3)
 	equal(must(c.PurgeQueueWithResponse(ctx, topic, "q", nil)).JSON200.Count, 3)
 	must(c.DeleteQueueWithResponse(ctx, topic, "q"))
