@@ -39,6 +39,7 @@ func endATransaction(t *testing.T, p person, brokers []string) {
 	open := func() any { return len(p.field(t, "transactions?topic=payouts", "transactions").([]any)) }
 	p.confirm(func() { p.click("Abort") }, open, "Abort transaction", "Abort the transaction of <b>till</b>?", "its records in 1 partition")
 	p.sees("No open transactions")
+	p.forgive("status of 503") // the list behind the open record
 	require.Error(t, producer.TryEnd(true))
 
 	p.goTo("topics/payouts")
