@@ -61,7 +61,7 @@ var replacements = map[string]string{
 // units maps a word to a list of units. If the key of an integer contains the word, one of the units must follow it.
 var units = map[string][]string{
 	"lowest": {"offset", "position"}, "next": {"offset", "index"}, "first": {"offset", "index", "sequence"}, "last": {"offset", "index", "term"},
-	"free": {"bytes"}, "lag": {"records"}, "held": {"produces", "bytes"}, "commit": {"index"},
+	"free": {"bytes"}, "lag": {"records"}, "held": {"produces", "bytes", "records"}, "commit": {"index"},
 }
 
 // problems returns the defects in the keys of a struct. A struct without keys has no problems.
