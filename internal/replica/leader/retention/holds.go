@@ -41,7 +41,7 @@ func (e *Enforcer) inheritHold(t *catalog.Topic) {
 	e.starts.hold(t.Name, t.Floor, lifetime)
 }
 
-// timeUntil returns how long it is until a partition's CatchUpUntil. The bound keeps a wrong clock from stopping retention for good.
+// timeUntil returns how long it is until a partition's CatchUpUntil. The bound keeps a wrong clock from stopping retention permanently.
 func (e *Enforcer) timeUntil(unixNano int64) time.Duration {
 	return min(time.Unix(0, unixNano).Sub(e.cfg.Clock.Now()), machine.MaxCatchUp)
 }
