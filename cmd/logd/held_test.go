@@ -83,8 +83,9 @@ func TestCountsLeaveOutAbortedAndHeldRecords(t *testing.T) {
 		env := cli.Env{Environ: s.environ, Stderr: &stderr}
 		stop := watchHolds(t.Context(), env, cli.ConnectFlags(flag.NewFlagSet("", flag.ContinueOnError), env, cli.Sidecar), "orders", time.Millisecond)
 		waitMatch(t, warning, stderr.String)
-		require.Equal(t, "one\ntwo\n", s.ok("consume -topic orders -cursor billing"))
-		waitMatch(t, warning, func() string { return s.exitsWith(0, "consume -topic orders -cursor billing").stderr })
+		cutShort := s.exitsWith(1, "consume -topic orders -cursor billing")
+		require.Equal(t, "one\ntwo\n", cutShort.stdout)
+		require.Contains(t, cutShort.stderr, `under the transactional id "till"`)
 		stop()
 		require.Equal(t, 1, strings.Count(stderr.String(), warning))
 		require.Regexp(t, `"lag_records": 0,\s+"lag_seconds": 0,\s+"held_records": 4,`, s.ok("cursor describe billing -topic orders -format json"))
@@ -93,6 +94,26 @@ func TestCountsLeaveOutAbortedAndHeldRecords(t *testing.T) {
 		till.Commit()
 		requireCounts(s, "orders", 6, 0)
 		require.NotContains(t, s.ok("queue list"), "HELD")
+	})
+
+	user.run("lists are complete or fail", func(t *testing.T, s shell) {
+		for topic, partitions := range map[string]string{"mails": "1", "letters": "2"} {
+			s.ok("topic create -partitions", partitions, topic)
+			addReaders(s, topic)
+			s.ok("produce -topic", topic+":0", "before")
+			till := write(t, "open-"+topic, topic, 1)
+			jobs, consume := "queue jobs mail -topic "+topic, "consume -cursor billing -topic "+topic
+			require.Contains(t, s.ok(jobs), "before", "only an open record follows")
+			require.Equal(t, "before\n", s.ok(consume))
+
+			s.ok("produce -topic", topic+":0", "behind")
+			require.Contains(t, s.exitsWith(1, jobs+" -timeout 8s").stderr, "still open")
+			require.Contains(t, s.exitsWith(1, consume).stderr, "still open")
+			s.ok(jobs + " -state dead")
+			till.Abort()
+			require.Contains(t, s.ok(jobs), "behind")
+			require.Equal(t, "behind\n", s.ok(consume))
+		}
 	})
 
 	user.run("in another partition", func(t *testing.T, s shell) {

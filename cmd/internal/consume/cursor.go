@@ -55,6 +55,7 @@ type cursorPrinter struct {
 	isMoved       bool  // the last commit failed with CURSOR_MOVED
 	isBroken      bool  // the pipe has no reader
 	isPartitioned bool
+	hasMetOpen    bool // without Follow, the topic had open records when the run began
 
 	refused sync.Map // by partition, the token of a commit that got CURSOR_MOVED, until the stream has noticed it
 
@@ -73,11 +74,24 @@ func Cursor(ctx context.Context, connect *cli.Connect, o CursorOptions) error {
 	}
 	defer leader.Close()
 	p := newCursorPrinter(connect, leader, o)
-	if err := p.run(ctx); err != nil || p.skipped == 0 || ctx.Err() != nil {
+	if err := p.runToEnd(ctx); err != nil || p.skipped == 0 || ctx.Err() != nil {
 		return err
 	}
 	return fmt.Errorf("the output lacks %d records, which retention deleted before %s read them. The next run goes on after them; "+
 		"read more often, or raise the topic's retention with logd topic set", p.skipped, p.Consumer)
+}
+
+// runToEnd is run, but also prints the records behind an open transaction, or fails and names that.
+func (p *cursorPrinter) runToEnd(ctx context.Context) error {
+	if err := p.run(ctx); err != nil || !p.hasMetOpen || p.isFinished(ctx) {
+		return err
+	}
+	// A scan of the newest record waits until no acknowledged one is held.
+	newest := client.Range{NewestFirst: true, Limit: 1}
+	if err := p.leader.Topic(p.Consumer.Topic).Scan(ctx, newest, func(*logv1.Record) error { return nil }); err != nil {
+		return err
+	}
+	return p.run(ctx)
 }
 
 func (p *cursorPrinter) run(ctx context.Context) error {
@@ -100,11 +114,12 @@ func newCursorPrinter(connect *cli.Connect, leader *leaderconn.Client, o CursorO
 
 // findStopOffset sets p.stopOffset, and returns whether there may be records to print. It creates the cursor if it is missing.
 func (p *cursorPrinter) findStopOffset(ctx context.Context) (hasWork bool, err error) {
+	skipped := p.skipped
 	err = p.leader.Do(ctx, func(ctx context.Context) error {
 		topic := p.leader.Topic(p.Consumer.Topic)
 		first, err := topic.Cursor(p.Consumer.Name).Next(ctx, "", 0)
 		if first.GetRecord() == nil && first.GetSkipped() > 0 && !p.Follow {
-			p.skipped = first.GetSkipped()
+			p.skipped = skipped + first.GetSkipped()
 			err = topic.Cursor(p.Consumer.Name).Commit(ctx, first.GetDone()) // or each run would report them
 		}
 		hasWork = p.Follow || first.GetRecord() != nil
@@ -114,6 +129,7 @@ func (p *cursorPrinter) findStopOffset(ctx context.Context) (hasWork bool, err e
 		}
 		described, err := topic.Describe(ctx)
 		p.stopOffset = described.GetNext() - described.GetUndecided()
+		p.hasMetOpen = described.GetUndecided() > 0
 		return err
 	})
 	return hasWork, err

@@ -135,7 +135,7 @@ func (k *keyCall) decodeForWhole(in *call.Frame, req keysRequest) (err error) {
 // respond returns the encoded response, or nil if a Get finds no key. It waits a little for the transactions that were open
 // when the call began, if the response depends on them.
 func (k *keyCall) respond(ctx context.Context, seen uint64, timeout time.Duration) ([]byte, error) {
-	deadline := time.Now().Add(min(openWait, k.bucketWait()))
+	deadline := time.Now().Add(min(catalog.OpenWait, k.bucketWait()))
 	for {
 		out, err := k.respondAtOnce(ctx, seen, timeout)
 		open, isOpen := errors.AsType[*catalog.OpenError](err)

@@ -3,16 +3,11 @@ package read
 import (
 	"fmt"
 	"strings"
-	"time"
 
 	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/pkg/apierr"
 )
-
-// openWait is how long a read waits for an open transaction. Those of running producers end much sooner, but that of a dead one
-// can stay open for an hour.
-const openWait = 5 * time.Second
 
 // explainOpen names an open record and its transaction. Whoever may read a topic may also list the transactions that write to it.
 func (s *Service) explainOpen(open *catalog.OpenError) string {

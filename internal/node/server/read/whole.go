@@ -211,13 +211,13 @@ func (w *wholeStream) stopBefore(ctx context.Context, page []catalog.PartitionBa
 }
 
 // awaitTransaction waits until the topic changes, since an open record keeps the range from its end. It returns NOT_READ once
-// the same record has done so for openWait.
+// the same record has done so for catalog.OpenWait.
 func (w *wholeStream) awaitTransaction(ctx context.Context, open *catalog.OpenError, changed <-chan struct{}) error {
 	if *open != w.heldAt {
 		w.heldAt = *open
 		w.heldSince = time.Now()
 	}
-	left := openWait - time.Since(w.heldSince)
+	left := catalog.OpenWait - time.Since(w.heldSince)
 	if left <= 0 {
 		return w.s.refuseOpen(open)
 	}

@@ -227,8 +227,35 @@ func (d *Dispatcher) Jobs(ctx context.Context, name record.Consumer, from record
 	return in.page(ctx, from, limit, maxResponseBytes, states)
 }
 
-// page is list, but waits for the bucket.
-func (in *inspection) page(ctx context.Context, from record.Offset, limit, maxBytes int, states []jobs.State) (list []Job, more bool, err error) {
+// page is readablePage for a list that must not end before the jobs behind an open record. It waits for their transactions, and
+// then returns a *catalog.OpenError.
+func (in *inspection) page(ctx context.Context, from record.Offset, limit, maxBytes int, states []jobs.State) ([]Job, bool, error) {
+	list, more, err := in.readablePage(ctx, from, limit, maxBytes, states)
+	if more || err != nil || !in.Topic.HasOpenRecords() {
+		return list, more, err
+	}
+	stable := in.Topic.ReadEnd()
+	end, err := pack.Await(ctx, pack.MaxWait, func() (record.Offset, error) { return in.t.topics.Records.RangeEnd(in.Topic.NoWait()) })
+	if err != nil || len(in.find(max(from, stable), end, 1, states)) == 0 {
+		return list, false, err
+	}
+	if len(list) > 0 || limit == 0 { // the next page waits
+		return list, true, nil
+	}
+	bounded, cancel := context.WithTimeoutCause(ctx, catalog.OpenWait, &catalog.OpenError{Topic: in.Topic.Name, Offset: stable})
+	defer cancel()
+	if _, err := in.t.topics.Wait(bounded, in.Topic, end-1); err != nil {
+		return nil, false, err
+	}
+	later, err := in.t.newInspection(ctx, in.Consumer.Consumer)
+	if err != nil {
+		return nil, false, err
+	}
+	return later.readablePage(ctx, from, limit, maxBytes, states)
+}
+
+// readablePage is list, but waits for the bucket.
+func (in *inspection) readablePage(ctx context.Context, from record.Offset, limit, maxBytes int, states []jobs.State) (list []Job, more bool, err error) {
 	list, err = pack.Await(ctx, pack.MaxWait, func() (page []Job, err error) {
 		page, more, err = in.list(ctx, from, limit, maxBytes, states)
 		return page, err
@@ -238,7 +265,7 @@ func (in *inspection) page(ctx context.Context, from record.Offset, limit, maxBy
 
 // list is Jobs. Its page ends before a record that has yet to come from the bucket.
 func (in *inspection) list(ctx context.Context, from record.Offset, limit, maxBytes int, states []jobs.State) (list []Job, more bool, _ error) {
-	first := in.find(from, 1, states)
+	first := in.find(from, in.Topic.ReadEnd(), 1, states)
 	if len(first) == 0 {
 		return nil, false, nil
 	}
@@ -257,7 +284,7 @@ func (in *inspection) list(ctx context.Context, from record.Offset, limit, maxBy
 		i, _ := slices.BinarySearch(offsets, from)
 		offsets = offsets[i:]
 		if len(offsets) == 0 {
-			offsets = in.find(from, limit+1, states)
+			offsets = in.find(from, in.Topic.ReadEnd(), limit+1, states)
 			if len(offsets) == 0 {
 				return list, false, nil
 			}
@@ -293,11 +320,11 @@ func (in *inspection) endOfNoJobs(offset record.Offset) record.Offset {
 	return 0
 }
 
-// find returns the first n offsets of the wanted jobs, sorted.
-func (in *inspection) find(from record.Offset, n int, states []jobs.State) (offsets []record.Offset) {
+// find returns the first n offsets of the wanted jobs in [from, to), sorted.
+func (in *inspection) find(from, to record.Offset, n int, states []jobs.State) (offsets []record.Offset) {
 	isWanted := func(s jobs.State) bool { return len(states) == 0 || slices.Contains(states, s) }
 	add := func(j *jobs.Job, limit int) bool {
-		for offset := max(j.Offset, from); offset < min(j.End(), in.Topic.ReadEnd()) && len(offsets) < limit && isWanted(in.stateOf(j)); offset++ {
+		for offset := max(j.Offset, from); offset < min(j.End(), to) && len(offsets) < limit && isWanted(in.stateOf(j)); offset++ {
 			offsets = append(offsets, offset)
 		}
 		return len(offsets) < limit

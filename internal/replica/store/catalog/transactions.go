@@ -3,6 +3,7 @@ package catalog
 import (
 	"fmt"
 	"math"
+	"time"
 
 	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/replica/state/manifest"
@@ -11,6 +12,10 @@ import (
 )
 
 // This file has what the catalog needs for transactions besides manifest.Visibility, which hides their records.
+
+// OpenWait is how long a read waits for an open transaction. Those of running producers end much sooner, but that of a dead one
+// can stay open for an hour.
+const OpenWait = 5 * time.Second
 
 // OpenError reports that a result depends on how an open transaction ends.
 type OpenError struct {
