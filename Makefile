@@ -51,7 +51,7 @@ CHAOS        ?= 1m
 STAGES       ?=
 PLANTED      ?=
 # kafka-python 2.0.2, which only make test-kafka runs, needs Python 3.11 or older.
-KAFKA_PYTHON ?= python3
+OLD_PYTHON   ?= /usr/bin/python3
 # OLD is the release that make upgrade starts from: the latest tag, or RELEASED if there is
 # no tag. docs/ops/upgrade.md gives the commit of each release, so the numbers need no tags.
 RELEASED := v0.5.0
@@ -193,7 +193,7 @@ test-long: ## run the end-to-end tests that take a minute each
 
 # The tests look for ZooKeeper's jars in Debian's location, or in LOGD_TEST_ZOOKEEPER. If that variable is set, the jars
 # and java are required.
-test-system: $(TOOLS)/test.stamp ## run the tests that need root, iproute2, curl, chromium, prometheus, PostgreSQL or other clients (build tag system)
+test-system: $(TOOLS)/test.stamp $(SCRIPT_TOOLS)/installed ## run the tests that need root, iproute2, curl, chromium, prometheus, PostgreSQL or other clients (build tag system)
 	@status=0; \
 	$(SYSTEM_TEST) -run '^TestSystem' -skip '^TestSystem(Packaged|Bucket|KafkaClientsStay)' $(TEST_FLAGS) ./test/e2e/... ./tools/monitoring || status=1; \
 	(cd test/deploy && $(SYSTEM_TEST) -run '^TestSystem' $(TEST_FLAGS) ./k8s) || status=1; \
@@ -398,14 +398,14 @@ NODE_EXAMPLES   := examples/workers/worker.mjs
 BROWSER_SCRIPTS := internal/proxy/protocols/console/assets/*.js test/e2e/browser/testdata/keys.js
 TSC             := $(SCRIPT_TOOLS)/node_modules/.bin/tsc --noEmit --strict --allowJs --skipLibCheck
 lint-scripts: $(KAFKA_TOOLS)/python/installed $(KAFKA_TOOLS)/node/driver.mjs $(IDENTITY_TOOLS)/provider/provider.mjs
-lint-scripts: $(SCRIPT_TOOLS)/installed ## run ruff, mypy, eslint and tsc on the recipes, the console and the Kafka drivers; needs Python, Node 20.19 and npm
+lint-scripts: $(SCRIPT_TOOLS)/installed ## run ruff, mypy, eslint and tsc on the recipes, the console and the Kafka drivers; needs Python 3.14, Node 26 and npm
 	$(SCRIPT_TOOLS)/bin/ruff check --no-cache --config tools/scripts/ruff.toml $(PYTHON_EXAMPLES) $(KAFKA_DRIVERS)/python
 	$(SCRIPT_TOOLS)/bin/ruff format --no-cache --config tools/scripts/ruff.toml --diff $(PYTHON_EXAMPLES) $(KAFKA_DRIVERS)/python
 	$(SCRIPT_TOOLS)/bin/mypy --strict --cache-dir $(SCRIPT_TOOLS)/cache $(PYTHON_EXAMPLES)
 	$(SCRIPT_TOOLS)/bin/mypy --strict --cache-dir $(SCRIPT_TOOLS)/cache --python-executable $(KAFKA_TOOLS)/python/bin/python $(KAFKA_DRIVERS)/python
 	$(SCRIPT_TOOLS)/node_modules/.bin/eslint -c $(SCRIPT_TOOLS)/eslint.config.mjs $(NODE_EXAMPLES) $(BROWSER_SCRIPTS) $(KAFKA_DRIVERS)/node/driver.mjs test/identity/provider/provider.mjs
-	$(TSC) --checkJs --module nodenext --lib es2023 --typeRoots $(SCRIPT_TOOLS)/node_modules/@types --types node $(NODE_EXAMPLES) $(KAFKA_TOOLS)/node/driver.mjs
-	$(TSC) --checkJs --module nodenext --lib es2023 --typeRoots $(IDENTITY_TOOLS)/provider/node_modules/@types --types node $(IDENTITY_TOOLS)/provider/provider.mjs
+	$(TSC) --checkJs --module nodenext --lib esnext --typeRoots $(SCRIPT_TOOLS)/node_modules/@types --types node $(NODE_EXAMPLES) $(KAFKA_TOOLS)/node/driver.mjs
+	$(TSC) --checkJs --module nodenext --lib esnext --typeRoots $(IDENTITY_TOOLS)/provider/node_modules/@types --types node $(IDENTITY_TOOLS)/provider/provider.mjs
 	$(TSC) --module preserve --lib es2024,dom $(BROWSER_SCRIPTS)
 
 fmt: $(LINT) $(TOOLS)/gen.stamp ## format Go and .proto files

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	hclog "github.com/hashicorp/go-hclog"
 
 	"github.com/logd-io/logd/internal/base/net/lookup"

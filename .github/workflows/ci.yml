@@ -18,7 +18,7 @@ jobs:
     runs-on: ubuntu-latest
     # .ci/run uses the names of Debian's packages. The system tests create network namespaces and mount file systems.
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       options: --privileged --init
     timeout-minutes: 100 # .ci/run stops itself after 88
     steps:
@@ -26,6 +26,16 @@ jobs:
         with:
           fetch-depth: 0 # make upgrade builds earlier releases from the history
           persist-credentials: false
+      - uses: actions/setup-python@v5
+        with:
+          python-version-file: .python-version
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 26
+      - uses: actions/setup-java@v4
+        with:
+          distribution: temurin
+          java-version: 25
       # The checkout belongs to the runner's user, and the container runs as root.
       - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - run: .ci/run

@@ -20,7 +20,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v5
         with:
-          go-version: "1.26" # its newest patch, which has Go's security fixes
+          go-version: "1.27" # its newest patch, which has Go's security fixes
           check-latest: true
           cache: false
       - run: make dist

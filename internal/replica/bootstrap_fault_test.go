@@ -7,8 +7,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
@@ -62,7 +62,7 @@ func (b *bootstrapNode) run(fsys vfs.FS, others ...string) (p bootstrap.Promise,
 	err = bootstrap.New(bootstrap.Config{
 		ID: nodeID(1), Expect: 3, Store: store, Replica: r, Peers: staticPeers(others), Asker: grantingAsker{},
 		Bound:   func() string { return r.View().ClusterID },
-		NewUUID: uuid.NewString,
+		NewUUID: func() string { return uuid.New().String() },
 		Retry:   time.Millisecond,
 	}).Run(ctx)
 	p, promised = store.Promised()

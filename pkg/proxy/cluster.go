@@ -3,8 +3,7 @@ package proxy
 import (
 	"context"
 	"path/filepath"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/logd-io/logd/internal/base/files"
 	"github.com/logd-io/logd/internal/base/observe/events"
@@ -24,7 +23,7 @@ func readClusterID(dir string) string {
 	if err != nil || len(body) != 37 {
 		return ""
 	}
-	id, err := uuid.ParseBytes(body[:36])
+	id, err := uuid.Parse(string(body[:36]))
 	if err != nil {
 		return ""
 	}

@@ -31,8 +31,8 @@ type recipeUser struct {
 // newRecipeUser skips the test unless the script needs succeeds.
 func newRecipeUser(t *testing.T, needs string) *recipeUser {
 	u := &recipeUser{T: t, ctx: testutil.Context(t, 5*time.Minute), addr: testutil.UnusedAddr(t)}
-	// /usr/bin has Debian's Python, which finds the package python3-psycopg.
-	u.env = []string{"PATH=" + bin + ":/usr/bin:" + os.Getenv("PATH"), "LOGD_ADDR=" + u.addr, "no_proxy=*"}
+	python := filepath.Join(os.Getenv(toolsMark), "_scripts", "bin") // make installs psycopg there
+	u.env = []string{"PATH=" + bin + ":" + python + ":" + os.Getenv("PATH"), "LOGD_ADDR=" + u.addr, "no_proxy=*"}
 	if err := u.command(needs + "; command -v curl; command -v jq").Run(); err != nil {
 		t.Skipf("SKIPPED: the test needs curl, jq and %q: %v", needs, err)
 	}

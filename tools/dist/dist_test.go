@@ -27,7 +27,7 @@ var testRelease = release{goTool: "go", version: "v1.2.3", buildVCS: "false", ti
 func enterProject(t *testing.T, mode os.FileMode) {
 	const program = "package main\n\nimport _ \"example.net/lib/copied/deep\"\n\nvar version string\n\nfunc main() { println(version) }\n"
 	files := map[string]string{
-		"go.mod":                  "module example.net/project\n\ngo 1.26\n\nrequire example.net/lib v1.0.0\n\nreplace example.net/lib => ./lib\n",
+		"go.mod":                  "module example.net/project\n\ngo 1.27\n\nrequire example.net/lib v1.0.0\n\nreplace example.net/lib => ./lib\n",
 		"cmd/logd/main.go":        program,
 		"cmd/logproxy/main.go":    program,
 		"lib/go.mod":              "module example.net/lib\n",

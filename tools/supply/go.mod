@@ -1,6 +1,6 @@
 module github.com/logd-io/logd/tools/supply
 
-go 1.26.7
+go 1.27.0
 
 tool (
 	github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod

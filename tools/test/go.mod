@@ -1,6 +1,6 @@
 module github.com/logd-io/logd/tools/test
 
-go 1.26.7
+go 1.27.0
 
 tool (
 	github.com/bojand/ghz/cmd/ghz

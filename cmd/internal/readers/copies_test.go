@@ -14,8 +14,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
@@ -249,7 +249,7 @@ func (s *site) restoreBucket() *copyCluster {
 	require.NoError(s.t, err)
 	defer store.Close()
 	return s.startCopy(func(dataDir, name string) {
-		restore := offline.Restore{FS: vfs.OS{}, Home: dataDir, Dir: datadir.Subdir, Name: name, Cluster: uuid.NewString(), From: store}
+		restore := offline.Restore{FS: vfs.OS{}, Home: dataDir, Dir: datadir.Subdir, Name: name, Cluster: uuid.New().String(), From: store}
 		_, err := restore.Run(s.ctx)
 		require.NoError(s.t, err)
 	})

@@ -12,8 +12,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/hashicorp/go-hclog"
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -397,7 +397,7 @@ func TestGapsSurviveEveryWayToANewCluster(t *testing.T) {
 		old := g.Nodes()[0].Config().DataDir
 		g.whileStopped(func(o *offline.Node) {
 			o.JumpTo = record.JumpTarget(time.Now())
-			task, err := o.PlanRebuild(uuid.NewString())
+			task, err := o.PlanRebuild(uuid.New().String())
 			require.NoError(t, err)
 			require.NoError(t, o.Rebuild(task))
 		})

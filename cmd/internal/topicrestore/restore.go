@@ -10,8 +10,7 @@ import (
 	"fmt"
 	"net"
 	"time"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/logd-io/logd/internal/clients/cli"
 	"github.com/logd-io/logd/internal/replica/state/entry"
@@ -160,7 +159,7 @@ func (j *job) importAnew(ctx context.Context, asked request, present *descriptio
 		return err
 	}
 	j.step(Importing)
-	j.dir.state = state{Request: asked, Peer: uuid.NewString()}
+	j.dir.state = state{Request: asked, Peer: uuid.New().String()}
 	// The state goes first. With the old one, a further run would take half a deleted node for a whole import.
 	if err := j.dir.save(); err != nil {
 		return err

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/logd-io/logd/internal/base/observe/loglimit"
@@ -95,7 +95,7 @@ func New(cfg Config) *Bootstrap {
 		cfg.Settle = 10 * time.Second
 	}
 	if cfg.NewUUID == nil {
-		cfg.NewUUID = uuid.NewString
+		cfg.NewUUID = func() string { return uuid.New().String() }
 	}
 	if cfg.OnWaitReason == nil {
 		cfg.OnWaitReason = func(string) {}

@@ -8,8 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/logd-io/logd/internal/base/files"
 	"github.com/logd-io/logd/pkg/vfs"

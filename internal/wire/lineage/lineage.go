@@ -12,7 +12,7 @@ const inheritedFrom, length = 24, 36
 // Successor returns a uuid for a cluster that continues with the records of former. If former is no uuid, the result is
 // related to no cluster.
 func Successor(former string) string {
-	fresh := uuid.NewString()
+	fresh := uuid.New().String()
 	parsed, err := uuid.Parse(former)
 	if err != nil {
 		return fresh

@@ -9,18 +9,18 @@ import (
 
 	monv1 "github.com/prometheus-operator/prometheus-operator/pkg/apis/monitoring/v1"
 	"github.com/stretchr/testify/require"
-	"helm.sh/helm/v3/pkg/chartutil"
-	"helm.sh/helm/v3/pkg/lint"
-	"helm.sh/helm/v3/pkg/lint/support"
+	"helm.sh/helm/v4/pkg/chart/common"
+	"helm.sh/helm/v4/pkg/chart/v2/lint"
+	"helm.sh/helm/v4/pkg/chart/v2/lint/support"
 	corev1 "k8s.io/api/core/v1"
 	sigsyaml "sigs.k8s.io/yaml"
 )
 
 func TestTheChartIsLinted(t *testing.T) {
 	for name, text := range values {
-		given, err := chartutil.ReadValues([]byte(text))
+		given, err := common.ReadValues([]byte(text))
 		require.NoError(t, err)
-		for _, m := range lint.All(chartDir, given, "storage", true).Messages {
+		for _, m := range lint.RunAll(chartDir, given, "storage").Messages {
 			require.LessOrEqual(t, m.Severity, support.InfoSev, "%s: %s", name, m.Error())
 		}
 	}

@@ -11,8 +11,9 @@ import (
 	"slices"
 	"strings"
 
-	"helm.sh/helm/v3/pkg/chartutil"
-	"helm.sh/helm/v3/pkg/strvals"
+	"helm.sh/helm/v4/pkg/chart/common"
+	chartutil "helm.sh/helm/v4/pkg/chart/common/util"
+	"helm.sh/helm/v4/pkg/strvals"
 	corev1 "k8s.io/api/core/v1"
 	sigsyaml "sigs.k8s.io/yaml"
 
@@ -239,7 +240,7 @@ func helmInstall(release, chart, namespace string, args []string) error {
 		switch {
 		case args[0] == "--wait":
 		case args[0] == "--reuse-values":
-			values, err = chartutil.ReadValuesFile(valuesFile(release, namespace))
+			values, err = common.ReadValuesFile(valuesFile(release, namespace))
 			if err != nil {
 				return err
 			}
@@ -258,7 +259,7 @@ func helmInstall(release, chart, namespace string, args []string) error {
 			}
 			args = args[1:]
 		case len(args) > 1 && args[0] == "-f":
-			more, err := chartutil.ReadValuesFile(args[1])
+			more, err := common.ReadValuesFile(args[1])
 			if err != nil {
 				return err
 			}

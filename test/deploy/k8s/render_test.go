@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"cmp"
+	"context"
 	"errors"
 	"io"
 	"maps"
@@ -16,9 +17,10 @@ import (
 	certv1 "github.com/cert-manager/cert-manager/pkg/apis/certmanager/v1"
 	monv1 "github.com/prometheus-operator/prometheus-operator/pkg/apis/monitoring/v1"
 	"github.com/stretchr/testify/require"
-	"helm.sh/helm/v3/pkg/chart/loader"
-	"helm.sh/helm/v3/pkg/chartutil"
-	"helm.sh/helm/v3/pkg/engine"
+	"helm.sh/helm/v4/pkg/chart/common"
+	chartutil "helm.sh/helm/v4/pkg/chart/common/util"
+	"helm.sh/helm/v4/pkg/chart/v2/loader"
+	"helm.sh/helm/v4/pkg/engine"
 	appsv1 "k8s.io/api/apps/v1"
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -144,7 +146,7 @@ func kustomize(dir string) ([]byte, error) {
 // helm does what `helm template` does. Its errors include values that violate the chart's schema.
 func helm(t *testing.T, values, release string) ([]byte, error) {
 	t.Helper()
-	given, err := chartutil.ReadValues([]byte(values))
+	given, err := common.ReadValues([]byte(values))
 	require.NoError(t, err, values)
 	if release == "" {
 		release = "logd"
@@ -168,18 +170,18 @@ func template(values map[string]any, release, namespace string) (map[string]stri
 	if err != nil {
 		return nil, err
 	}
-	options := chartutil.ReleaseOptions{Name: release, Namespace: namespace, Revision: 1, IsInstall: true}
-	render, err := chartutil.ToRenderValues(chart, values, options, chartutil.DefaultCapabilities)
+	options := common.ReleaseOptions{Name: release, Namespace: namespace, Revision: 1, IsInstall: true}
+	render, err := chartutil.ToRenderValues(chart, values, options, common.DefaultCapabilities)
 	if err != nil {
 		return nil, err
 	}
-	return engine.Engine{Strict: true}.Render(chart, render)
+	return engine.Engine{Strict: true}.RenderWithContext(context.Background(), chart, render)
 }
 
 // helmNotes returns the notes that Helm shows after an install.
 func helmNotes(t *testing.T, values string) string {
 	t.Helper()
-	given, err := chartutil.ReadValues([]byte(values))
+	given, err := common.ReadValues([]byte(values))
 	require.NoError(t, err, values)
 	files, err := template(given, "logd", "storage")
 	require.NoError(t, err)

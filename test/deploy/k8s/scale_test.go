@@ -6,9 +6,10 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-	"helm.sh/helm/v3/pkg/chart/loader"
-	"helm.sh/helm/v3/pkg/chartutil"
-	"helm.sh/helm/v3/pkg/engine"
+	"helm.sh/helm/v4/pkg/chart/common"
+	chartutil "helm.sh/helm/v4/pkg/chart/common/util"
+	"helm.sh/helm/v4/pkg/chart/v2/loader"
+	"helm.sh/helm/v4/pkg/engine"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/client-go/dynamic"
@@ -39,8 +40,8 @@ func (s runningSet) Get(_ context.Context, name string, _ metav1.GetOptions, _ .
 func TestTheChartRemovesNoRunningNode(t *testing.T) {
 	chart, err := loader.LoadDir(chartDir)
 	require.NoError(t, err)
-	options := chartutil.ReleaseOptions{Name: "logd", Namespace: "storage", Revision: 2, IsUpgrade: true}
-	three, err := chartutil.ToRenderValues(chart, nil, options, chartutil.DefaultCapabilities)
+	options := common.ReleaseOptions{Name: "logd", Namespace: "storage", Revision: 2, IsUpgrade: true}
+	three, err := chartutil.ToRenderValues(chart, nil, options, common.DefaultCapabilities)
 	require.NoError(t, err)
 	for _, replicas := range []int64{0, 1, 3} {
 		_, err = engine.RenderWithClientProvider(chart, three, runningSet{replicas: replicas})

@@ -8,9 +8,10 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-	"helm.sh/helm/v3/pkg/chart/loader"
-	"helm.sh/helm/v3/pkg/chartutil"
-	"helm.sh/helm/v3/pkg/engine"
+	"helm.sh/helm/v4/pkg/chart/common"
+	chartutil "helm.sh/helm/v4/pkg/chart/common/util"
+	"helm.sh/helm/v4/pkg/chart/v2/loader"
+	"helm.sh/helm/v4/pkg/engine"
 	appsv1 "k8s.io/api/apps/v1"
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -102,11 +103,11 @@ func userChart(t *testing.T, values string) (pod, error) {
 	chart, err := loader.LoadDir(dir)
 	require.NoError(t, err)
 	require.Equal(t, chart.Dependencies()[0].Metadata.Version, chart.Metadata.Dependencies[0].Version)
-	merged, err := chartutil.ToRenderValues(chart, nil, chartutil.ReleaseOptions{}, nil)
+	merged, err := chartutil.ToRenderValues(chart, nil, common.ReleaseOptions{}, nil)
 	if err != nil {
 		return pod{}, err
 	}
-	files, err := engine.Engine{Strict: true}.Render(chart, merged)
+	files, err := engine.Engine{Strict: true}.RenderWithContext(t.Context(), chart, merged)
 	require.NoError(t, err)
 	return pods(rendering{objects: decode(t, []byte(files["shop/templates/shop.yaml"]))})[0], nil
 }

@@ -25,7 +25,7 @@ $(KAFKA_TOOLS)/%/Driver.class: $(KAFKA_TOOLS)/%/jars $(wildcard $(KAFKA_DRIVERS)
 	$(KAFKA_JAVAC) -cp '$</*' -d $(@D) $(filter %.java,$^)
 
 $(KAFKA_TOOLS)/%/installed: $(KAFKA_DRIVERS)/python/%.txt $(KAFKA_DRIVERS)/python/codecs.txt
-	$(KAFKA_PYTHON) -m venv --clear $(@D)
+	$(if $(filter python-old,$*),$(OLD_PYTHON),python3) -m venv --clear $(@D)
 	$(@D)/bin/pip install -q --disable-pip-version-check -r $<
 	@touch $@
 

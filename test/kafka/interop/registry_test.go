@@ -7,7 +7,6 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -43,9 +42,8 @@ func TestSchemaRegistry(t *testing.T) {
 	if os.Getenv(registryVariable) == "" {
 		t.Skip(registryVariable + " names no quarkus-run.jar of Apicurio Registry")
 	}
-	java := findJava21(t)
 	a := &appTest{world: startForRegistry(t), t: t}
-	r := &registry{test: a, java: java, schemas: map[int]subjectSchema{}}
+	r := &registry{test: a, schemas: map[int]subjectSchema{}}
 	r.start()
 
 	const item, count = `{"name":"item","type":"string"}`, `{"name":"count","type":"int","default":1}`
@@ -73,21 +71,6 @@ func TestSchemaRegistry(t *testing.T) {
 	for _, p := range a.Processes() {
 		require.Empty(t, testutil.LinesWith(testutil.ReadFile(t, p.Log), "audit: denied"), "the guide lacks a rule")
 	}
-}
-
-// findJava21 returns a java that can run the registry. The other tests need only version 17, so this one looks further.
-func findJava21(t *testing.T) (path string) {
-	t.Helper()
-	installed, err := filepath.Glob("/usr/lib/jvm/*/bin/java")
-	require.NoError(t, err)
-	for _, java := range append([]string{"java"}, installed...) {
-		// A java refuses to compile for a release that is newer than itself.
-		if exec.CommandContext(t.Context(), java+"c", "--release", "21", "-version").Run() == nil {
-			return java
-		}
-	}
-	t.Skip("Apicurio Registry needs a JDK 21 or later, in PATH or /usr/lib/jvm")
-	return ""
 }
 
 // apicurioBlock returns the guide's block of that language for Apicurio Registry.
@@ -138,7 +121,6 @@ func avroSchema(subject string, fields ...string) subjectSchema {
 // registry is Apicurio Registry, with the schemas that it has accepted.
 type registry struct {
 	test    *appTest
-	java    string
 	process *harness.Process
 	schemas map[int]subjectSchema // by id
 }
@@ -150,7 +132,7 @@ func (r *registry) start() {
 	settings := strings.NewReplacer("logd.example:9092", a.gateway, "ca.pem", a.Cert("proxy1").CA, "<token>", token).Replace(apicurioBlock(a.t, "properties"))
 	path := filepath.Join(a.t.TempDir(), "application.properties")
 	testutil.ReplaceFile(a.t, path, settings)
-	r.process = a.launch("apicurio", r.java, "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx512m",
+	r.process = a.launch("apicurio", "java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx512m",
 		"-Djava.io.tmpdir="+a.t.TempDir(), "-Dapicurio.storage.snapshot.location="+a.t.TempDir(), "-Dquarkus.config.locations="+path,
 		"-Dquarkus.http.host="+r.host(), "-Dquarkus.http.port="+registryPort,
 		"-Dquarkus.management.host="+r.host(), "-Dquarkus.management.port="+registryHealthPort,

@@ -10,7 +10,7 @@ import (
 func TestTypeCheckFindsAnImportThatNeedsAnotherSystem(t *testing.T) {
 	t.Chdir(t.TempDir())
 	err := os.CopyFS(".", fstest.MapFS{
-		"go.mod":             {Data: []byte("module m\ngo 1.26\n")},
+		"go.mod":             {Data: []byte("module m\ngo 1.27\n")},
 		"client/client.go":   {Data: []byte(`package client; import _ "m/dial"`)},
 		"dial/dial.go":       {Data: []byte("package dial; func Dial() { setOption() }")},
 		"dial/dial_linux.go": {Data: []byte("package dial; func setOption() {}")},
@@ -31,7 +31,7 @@ func TestTypeCheckFindsAnImportThatNeedsAnotherSystem(t *testing.T) {
 func TestTheBaselineHoldsTheImportablePackagesAmongThePatterns(t *testing.T) {
 	t.Chdir(t.TempDir())
 	err := os.CopyFS(".", fstest.MapFS{
-		"go.mod":                 {Data: []byte("module m\ngo 1.26\n")},
+		"go.mod":                 {Data: []byte("module m\ngo 1.27\n")},
 		"client/client.go":       {Data: []byte("package client; func Dial() {}")},
 		"deep/down/down.go":      {Data: []byte("package down; func Open() {}")},
 		"deep/internal/i/i.go":   {Data: []byte("package i; func Hidden() {}")},

@@ -3,8 +3,8 @@ package kafka
 import (
 	"cmp"
 	"context"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
@@ -27,7 +27,7 @@ func (r *request) consumerGroupHeartbeat(ctx context.Context, req *kmsg.Consumer
 		ctx = context.WithoutCancel(ctx) // a client may close its connection right after it
 	}
 	if r.version == 0 && req.MemberEpoch == 0 && req.MemberID == "" {
-		req.MemberID = uuid.NewString() // as for JoinGroup
+		req.MemberID = uuid.New().String() // as for JoinGroup
 	}
 	cluster, err := r.awaitClusterID(ctx)
 	if err != nil {

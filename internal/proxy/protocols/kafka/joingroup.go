@@ -5,8 +5,8 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -90,7 +90,7 @@ func (r *request) joinOf(req *kmsg.JoinGroupRequest) *nodev1.JoinGroupRequest {
 		// not send back invalid UTF-8.
 		prefix := cmp.Or(string(join.Member.InstanceId), r.clientID)
 		prefix = strings.ToValidUTF8(prefix[:min(len(prefix), maxMemberPrefix)], "")
-		join.Member.Id = []byte(prefix + "-" + uuid.NewString())
+		join.Member.Id = []byte(prefix + "-" + uuid.New().String())
 	}
 	for _, p := range req.Protocols {
 		join.Protocols = append(join.Protocols, &nodev1.GroupProtocol{Name: []byte(p.Name), Metadata: p.Metadata})
