@@ -44,7 +44,7 @@ func explain(err error) error {
 	_, isSyntax := errors.AsType[*json.SyntaxError](err)
 	switch {
 	case isSyntax:
-		return fmt.Errorf("%w (JSON has no unquoted text, NaN, Infinity, comments or trailing commas)", err)
+		return explainSyntax(err)
 	case isType && typeErr.Field == "":
 		return fmt.Errorf("write an object, not a JSON %.40s", typeErr.Value)
 	case isType:
@@ -53,6 +53,10 @@ func explain(err error) error {
 		return errors.New("the JSON value is incomplete")
 	}
 	return fmt.Errorf("%.200s", strings.TrimPrefix(err.Error(), "json: "))
+}
+
+func explainSyntax(err error) error {
+	return fmt.Errorf("%w (JSON has no unquoted text, NaN, Infinity, comments or trailing commas)", err)
 }
 
 // maxItems is twice the records of the largest batch. An item of a JSON text can be three bytes long, and take a

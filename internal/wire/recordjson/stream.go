@@ -2,7 +2,7 @@ package recordjson
 
 import (
 	"bytes"
-	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"io"
@@ -19,15 +19,17 @@ var ErrNotArray = errors.New("the text is not a JSON array")
 // errStopped ends a walk whose consumer wants no more values.
 var errStopped = errors.New("stopped")
 
-// maxNesting is the limit that encoding/json has for a value, but not for tokens.
-const maxNesting = 10000
+const (
+	// maxNesting is the decoder's limit, whose own error does not give it.
+	maxNesting = 10000
+	whitespace = " \t\r\n"
+)
 
 // Stream reads consecutive JSON documents, and yields values byte for byte. It buffers about one record, so the input can have any
 // length. An error ends a sequence.
 type Stream struct {
 	window  *window
-	source  io.Reader // what dec reads
-	dec     *json.Decoder
+	dec     *jsontext.Decoder
 	counted int64  // the offset in dec's input at which window.unparsed begins
 	breaks  uint64 // the line feeds before window.unparsed
 	line    uint64
@@ -36,15 +38,15 @@ type Stream struct {
 // NewStream returns a Stream of the UTF-8 text in r.
 func NewStream(r io.Reader) *Stream {
 	s := &Stream{window: &window{r: r}, line: 1}
-	s.decodeFrom(s.window)
+	s.restart()
 	return s
 }
 
-func (s *Stream) decodeFrom(source io.Reader) {
-	s.source = source
+// restart decodes from the start of the window on. The decoder takes each value as it is, since a record may be any text.
+func (s *Stream) restart() {
+	source := io.MultiReader(bytes.NewReader(s.window.unparsed.Bytes()), s.window)
 	s.counted = 0
-	s.dec = json.NewDecoder(source)
-	s.dec.UseNumber() // a number may exceed a float64
+	s.dec = jsontext.NewDecoder(source, jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
 }
 
 // Line returns the line on which the last value began, or the line of the last error.
@@ -121,28 +123,37 @@ func sequence(walk func(emitFunc) error) iter.Seq2[[]byte, error] {
 	}
 }
 
-// hasDocument returns whether another document follows. It drops a byte-order mark, which cat leaves before each file.
+// hasDocument returns whether another document follows. If not, end tells why.
 func (s *Stream) hasDocument() bool {
-	const mark = files.Mark
-	for s.dec.More() {
-		s.advance()
-		if !bytes.HasPrefix(s.window.unparsed.Bytes(), []byte(mark[:1])) {
-			return true
+	for s.dec.PeekKind() == jsontext.KindInvalid {
+		if !s.dropMark() {
+			return false
 		}
-		rest := io.MultiReader(s.dec.Buffered(), s.source)
-		head, _ := io.ReadAll(io.LimitReader(rest, int64(len(mark)))) // the window repeats an error
-		if string(head) != mark {
-			return true // the decoder refuses the first byte
-		}
-		s.window.unparsed.Next(len(mark))
-		s.decodeFrom(rest)
 	}
-	return false
+	return true
+}
+
+// dropMark drops a byte-order mark, which cat leaves before each file. It returns whether one came next.
+func (s *Stream) dropMark() bool {
+	const mark = files.Mark
+	unparsed := &s.window.unparsed
+	rest := bytes.TrimLeft(unparsed.Bytes(), whitespace)
+	if !bytes.HasPrefix(rest, []byte(mark[:1])) {
+		return false
+	}
+	start := unparsed.Len() - len(rest)
+	_, _ = io.CopyN(io.Discard, s.window, int64(len(mark)-len(rest))) // the window keeps the bytes, and repeats an error
+	if !bytes.HasPrefix(unparsed.Bytes()[start:], []byte(mark)) {
+		return false
+	}
+	s.breaks += lineFeeds(unparsed.Next(start + len(mark)))
+	s.restart()
+	return true
 }
 
 // end returns an error unless the input ends here.
 func (s *Stream) end() error {
-	switch _, err := s.dec.Token(); {
+	switch _, err := s.dec.ReadToken(); {
 	case errors.Is(err, io.EOF):
 		return nil
 	case err != nil:
@@ -157,10 +168,10 @@ func (s *Stream) array(emit emitFunc) error {
 	if err != nil {
 		return err
 	}
-	if first != json.Delim('[') {
+	if first.Kind() != jsontext.KindBeginArray {
 		return ErrNotArray
 	}
-	for s.dec.More() {
+	for s.dec.PeekKind() != jsontext.KindEndArray {
 		element, err := s.value()
 		if err != nil {
 			return err
@@ -179,19 +190,18 @@ func (s *Stream) array(emit emitFunc) error {
 
 // arrayAt emits the elements of the array at path in the next value, and skips the rest of that value.
 func (s *Stream) arrayAt(path string, emit emitFunc) (found bool, _ error) {
-	first, err := s.token()
-	if err != nil {
+	if s.dec.PeekKind() != jsontext.KindBeginObject {
+		return false, s.skipValue()
+	}
+	if _, err := s.token(); err != nil {
 		return false, err
 	}
-	if first != json.Delim('{') {
-		return false, s.skipRest(first)
-	}
-	for s.dec.More() {
+	for s.dec.PeekKind() != jsontext.KindEndObject {
 		key, err := s.token()
 		if err != nil {
 			return false, err
 		}
-		name, _ := key.(string) // the decoder allows nothing else here
+		name := key.String()
 		isHere := name == path
 		switch rest, isParent := strings.CutPrefix(path, name+"."); {
 		case isHere:
@@ -206,49 +216,35 @@ func (s *Stream) arrayAt(path string, emit emitFunc) (found bool, _ error) {
 		}
 		found = found || isHere
 	}
-	_, err = s.token()
+	_, err := s.token()
 	return found, err
 }
 
+// skipValue reads tokens, since the value may be larger than a record.
 func (s *Stream) skipValue() error {
-	first, err := s.token()
-	if err != nil {
-		return err
-	}
-	return s.skipRest(first)
-}
-
-// skipRest skips the value that began with token. It reads tokens, since the value may be larger than a record.
-func (s *Stream) skipRest(token json.Token) (err error) {
-	for depth := 0; err == nil; token, err = s.token() {
-		switch token {
-		case json.Delim('['), json.Delim('{'):
-			depth++
-		case json.Delim(']'), json.Delim('}'):
-			depth--
+	for depth := s.dec.StackDepth(); ; {
+		if _, err := s.token(); err != nil || s.dec.StackDepth() == depth {
+			return err
 		}
-		if depth == 0 {
-			return nil
-		}
-		if depth > maxNesting {
-			return fmt.Errorf("the JSON value exceeds the limit of %d levels", maxNesting)
+		if s.dec.StackDepth() >= maxNesting {
+			return fmt.Errorf("the JSON value reaches the limit of %d levels", maxNesting)
 		}
 	}
-	return err
 }
 
-func (s *Stream) token() (json.Token, error) {
-	token, err := s.dec.Token()
+// token returns the next token, which is valid until the decoder's next call.
+func (s *Stream) token() (jsontext.Token, error) {
+	token, err := s.dec.ReadToken()
 	if err != nil {
-		return nil, s.fail(err)
+		return token, s.fail(err)
 	}
 	s.advance()
 	return token, nil
 }
 
 func (s *Stream) value() ([]byte, error) {
-	var value json.RawMessage
-	if err := s.dec.Decode(&value); err != nil {
+	value, err := s.dec.ReadValue()
+	if err != nil {
 		return nil, s.fail(err)
 	}
 	s.advance()
@@ -256,7 +252,7 @@ func (s *Stream) value() ([]byte, error) {
 	if len(value) > record.MaxBytes {
 		return nil, ErrTooLarge
 	}
-	return value, nil
+	return bytes.Clone(value), nil
 }
 
 // advance moves the window and the line to the decoder's offset.
@@ -271,18 +267,20 @@ func (s *Stream) advance() {
 func (s *Stream) fail(err error) error {
 	s.advance()
 	text := s.window.unparsed.Bytes()
-	offset := len(text) - len(bytes.TrimLeft(text, " \t\r\n"))
-	// The offset in a decoder's error leaves out the tokens, so find the same error again.
-	again, isSyntax := errors.AsType[*json.SyntaxError](json.Unmarshal(text, new(json.RawMessage)))
-	if isSyntax && again.Error() == err.Error() {
-		offset = max(int(again.Offset)-1, 0)
+	offset := len(text) - len(bytes.TrimLeft(text, whitespace))
+	syntax, isSyntax := errors.AsType[*jsontext.SyntacticError](err)
+	isInvalid := isSyntax && !errors.Is(err, io.ErrUnexpectedEOF)
+	if isInvalid {
+		offset = min(max(int(syntax.ByteOffset-s.counted), 0), len(text))
 	}
 	s.line += lineFeeds(text[:offset])
 	switch {
 	case errors.Is(err, s.window.err) && !errors.Is(err, io.EOF):
-		return err
+		return s.window.err
 	case bytes.HasPrefix(text[offset:], []byte{0}):
 		return errNotUTF8
+	case isInvalid:
+		return explainSyntax(syntax.Err)
 	}
 	return explain(err)
 }
@@ -293,7 +291,7 @@ func lineFeeds(text []byte) uint64 { return uint64(bytes.Count(text, []byte("\n"
 type window struct {
 	r        io.Reader
 	unparsed bytes.Buffer
-	err      error // returned by every later Read, since Decoder.More drops errors
+	err      error // returned by every later Read, since a peek at the next token drops errors
 }
 
 func (w *window) Read(b []byte) (n int, _ error) {
