@@ -101,6 +101,9 @@ func TestReadsBesideAnOpenTransaction(t *testing.T) {
 		require.NoError(t, x.abort())
 		for from := range int64(3) {
 			for version, next := range map[int16]int64{4: 3, 9: 3, 10: from, 11: 3} {
+				if from == 0 && version < 11 { // no marker can precede that offset
+					next = 0
+				}
 				req := fetchWithin(0, fetchRequest(x.name, from, 0))
 				req.Version = version
 				require.Equal(t, []fetchResult{{0, 0, next, 3}}, fetchAsk(x.rawConn, req), "version %d from %d", version, from)

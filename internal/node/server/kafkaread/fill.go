@@ -249,7 +249,7 @@ func (r *response) passGap(p *partition, asked record.Offset) {
 		}
 	case p.last.afterRecord > asked:
 		r.batches.Extend(last)
-	case hasTransactions && version != kafkaGoVersion:
+	case hasTransactions && version != kafkaGoVersion && asked > 0: // clients may refuse a negative offset
 		// A client that knows no markers drops this one, since it precedes its offset. It counts for nothing towards min_bytes,
 		// or a client that stays at its offset would fetch in a tight loop.
 		r.addMarker(p, asked-1, last)

@@ -118,7 +118,7 @@ func (r *Record) appendHeaders(b []byte) []byte {
 }
 
 // AddMarker appends the commit marker of a made-up transaction, unless Len would then exceed limit. Its batch ends at last.
-// Clients move past that offset, and show nothing to their application. The marker's own offset may have wrapped to -1.
+// Clients move past that offset, and show nothing to their application.
 func (w *Writer) AddMarker(offset, last record.Offset, limit int) {
 	w.EndBatch()
 	// The key has a version and the type "commit", and the value a version and the coordinator's epoch.
