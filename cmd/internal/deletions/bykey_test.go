@@ -78,7 +78,10 @@ func (w *world) move(name string, t *topic, q *queue, chosen []*job, delay time.
 		if err != nil {
 			return err
 		}
-		listed, err = readJobs(cq.Jobs(ctx, client.JobFilter{}))
+		described, err := cq.Describe(ctx)
+		if err == nil {
+			listed, err = readJobs(readableJobs(ctx, w.cluster.leader().client, described))
+		}
 		return err
 	}, func() {
 		for _, j := range chosen {

@@ -77,7 +77,7 @@ func (m *model) readAll(ctx context.Context, c *client.Client, key string) (map[
 		}
 	}
 	for _, q := range queues {
-		jobs, err := readJobs(c.Topic(q.Topic).Queue(q.Name).Jobs(ctx, client.JobFilter{}))
+		jobs, err := readJobs(readableJobs(ctx, c, q))
 		if err != nil {
 			return nil, fmt.Errorf("queue %s/%s: %w", q.Topic, q.Name, err)
 		}
@@ -97,6 +97,32 @@ func (m *model) lacksRecords(name string, listed []*logv1.Topic) bool {
 		known := m.topics[modelName(t.Name)]
 		return record.BaseTopic(t.Name) == name && (known == nil || t.Next > known.next())
 	})
+}
+
+// readableJobs returns a queue's jobs below the stable offset. A list would wait for held ones, so it then reads them one by one.
+func readableJobs(ctx context.Context, c *client.Client, q *logv1.Queue) iter.Seq2[*logv1.Job, error] {
+	queue := c.Topic(q.Topic).Queue(q.Name)
+	if q.Held == 0 {
+		return queue.Jobs(ctx, client.JobFilter{})
+	}
+	return func(yield func(*logv1.Job, error) bool) {
+		for j, err := range queue.Jobs(ctx, client.JobFilter{State: logv1.JobState_JOB_STATE_DEAD}) {
+			if !yield(j, err) {
+				return
+			}
+		}
+		t, err := c.Topic(q.Topic).Describe(ctx)
+		if err != nil {
+			yield(nil, err)
+			return
+		}
+		for offset := q.FirstOpen; offset < t.Next-t.Undecided; offset++ {
+			j, err := queue.Job(ctx, offset)
+			if j.GetState() != logv1.JobState_JOB_STATE_FINISHED && !yield(j, err) {
+				return
+			}
+		}
+	}
 }
 
 // readJobs returns those of a queue's listed jobs that can run.
