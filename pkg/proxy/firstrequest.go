@@ -38,7 +38,12 @@ func firstRequest(conn net.Conn, maxStreams int) (_ net.Conn, isGRPC bool, err e
 	frames.SetMaxReadFrameSize(16 << 10)                 // HTTP/2's initial value
 	frames.ReadMetaHeaders = hpack.NewDecoder(4096, nil) // HTTP/2's initial table size
 	frames.MaxHeaderListSize = maxEarlyBytes
-	if err := frames.WriteSettings(http2.Setting{ID: http2.SettingMaxConcurrentStreams, Val: uint32(maxStreams)}); err != nil {
+	settings := []http2.Setting{
+		{ID: http2.SettingMaxConcurrentStreams, Val: uint32(maxStreams)},
+		// net/http sends this one later. curl ends the connection unless the first settings have had it too (RFC 9218).
+		{ID: http2.SettingNoRFC7540Priorities, Val: 1},
+	}
+	if err := frames.WriteSettings(settings...); err != nil {
 		return nil, false, err
 	}
 	if _, err := io.CopyN(io.Discard, in, int64(len(preface))); err != nil {
