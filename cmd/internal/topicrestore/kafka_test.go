@@ -2,14 +2,17 @@ package topicrestore
 
 import (
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/logd-io/logd/internal/clients/cli"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/txntest"
+	"github.com/logd-io/logd/pkg/client"
 )
 
 func (s *site) createByKafka(topic string, settings map[string]string) {
@@ -36,6 +39,29 @@ func (s *site) poll(c *kgo.Client, n int) (values []string) {
 		}
 	}
 	return values
+}
+
+func TestARestoreGivesWayToATransactionThatStaysOpen(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, 1, nil)
+	s.produce("orders", "saved")
+	file := s.backup()
+	txn := txntest.New(t, s.Kafka(), "shop").Write(order("open"))
+	source, err := openBackup(file)
+	require.NoError(t, err)
+	connect := s.connect()
+	o := Options{Topic: "orders", Replace: true, WorkDir: t.TempDir(), Approve: func(*Plan) error { return nil }}
+	o.Source.Backup = source
+	o.OnStep = at(Awaiting, func() { connect.Timeout = 3 * time.Second })
+	_, err = Run(s.ctx, cli.Env{}, connect, o)
+	require.ErrorIs(t, err, errAborted)
+	require.ErrorContains(t, err, `the transaction "shop" of topic "orders" is still open`)
+
+	s.produce("orders", "afterwards")
+	txn.Commit()
+	require.Len(t, s.keysIn("orders", client.Range{}), 3)
+	s.mustRestore(file, Options{Replace: true, WorkDir: o.WorkDir})
+	require.Equal(t, []string{"saved"}, s.keysIn("orders", client.Range{}))
 }
 
 func TestKafkasTopicReturnsWithItsSettingsAndWithoutOpenRecords(t *testing.T) {

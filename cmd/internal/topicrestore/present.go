@@ -170,7 +170,7 @@ func (j *job) clear(ctx context.Context) error {
 	return nil
 }
 
-// giveUp aborts a restore whose topic has changed between the checks and the fence, unless it may have deleted something.
+// giveUp aborts a restore that cannot go on behind its fence, unless it may have deleted something.
 func (j *job) giveUp(ctx context.Context, why error) error {
 	if j.dir.hasReplaced() {
 		return why
@@ -191,22 +191,41 @@ func (j *job) describeLinked(ctx context.Context) (*description, error) {
 }
 
 // describeAtRest waits until the present topic has no open transaction. One can still commit behind the fence, and a backup
-// would lack its acknowledged records. The transaction's timeout bounds the wait.
+// would lack its acknowledged records.
+//
+// It gives up after the timeout. A dead producer's transaction may stay open for an hour. Meanwhile the fence would stop other
+// transactions halfway, and so the readers of their other topics.
 func (j *job) describeAtRest(ctx context.Context) (d *description, _ error) {
-	hasWaited := false
+	var deadline time.Time
 	err := wait.Poll(ctx, 200*time.Millisecond, func() (_ bool, err error) {
 		d, err = j.describeLinked(ctx)
 		if err != nil {
 			return false, err
 		}
 		isOpen := slices.ContainsFunc(d.GetTopics(), func(t *nodev1.MirrorTopic) bool { return len(t.GetOpen()) > 0 })
-		if isOpen && !hasWaited {
-			hasWaited = true
+		switch {
+		case isOpen && deadline.IsZero():
 			j.step(Awaiting)
+			deadline = time.Now().Add(j.cluster.connect.Timeout)
+		case isOpen && time.Now().After(deadline):
+			return false, j.giveUp(ctx, j.openError(ctx))
 		}
 		return !isOpen, nil
 	})
 	return d, err
+}
+
+// openError names the oldest open transaction of the present topic.
+func (j *job) openError(ctx context.Context) error {
+	name := "a transaction"
+	_ = j.cluster.call(ctx, func(ctx context.Context) error { // the error serves without the name
+		listed, err := logv1.NewTransactionsClient(j.cluster.leader.Conn()).List(ctx, &logv1.ListTransactionsRequest{Topic: j.name()})
+		if open := listed.GetTransactions(); len(open) > 0 {
+			name = fmt.Sprintf("the transaction %.100q", open[0].GetTransactionalId())
+		}
+		return err
+	})
+	return fmt.Errorf("%s of topic %q is still open after %v; end it with logd transaction abort, or raise -timeout", name, j.name(), j.cluster.connect.Timeout)
 }
 
 func (j *job) save(ctx context.Context) error {
