@@ -107,7 +107,7 @@ func TestCountsLeaveOutAbortedAndHeldRecords(t *testing.T) {
 			require.Equal(t, "before\n", s.ok(consume))
 
 			s.ok("produce -topic", topic+":0", "behind")
-			require.Contains(t, s.exitsWith(1, jobs+" -timeout 8s").stderr, "still open")
+			require.Contains(t, s.exitsWith(1, jobs+" -timeout 8s").stderr, `under the transactional id "open-`+topic)
 			require.Contains(t, s.exitsWith(1, consume).stderr, "still open")
 			s.ok(jobs + " -state dead")
 			till.Abort()
@@ -133,6 +133,16 @@ func TestCountsLeaveOutAbortedAndHeldRecords(t *testing.T) {
 			require.Regexp(t, fmt.Sprintf(`(?s)"lag_records": %d,.*"held_records": %d,`, want[0], want[1]), s.ok(line+" -format json"), line)
 		}
 		require.NotContains(t, s.ok("cursor describe billing -topic ledger:1 -format json"), "held_records")
+	})
+
+	user.run("in a topic's size and a queue's purge", func(t *testing.T, s shell) {
+		s.ok("topic create returns")
+		s.ok("queue create mail -topic returns")
+		s.ok("produce -topic returns one")
+		write(t, "failed", "returns", 1000).Abort()
+		s.ok("produce -topic returns two")
+		require.Regexp(t, `"bytes": \d\d?,`, s.ok("topic describe -format json returns"))
+		require.Regexp(t, `: 2\n`, s.ok("queue purge mail -topic returns -yes"))
 	})
 
 	user.run("after a purge", func(t *testing.T, s shell) {

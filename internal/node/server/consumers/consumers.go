@@ -26,6 +26,7 @@ import (
 type Replica interface {
 	View() replica.View
 	Consumers() *dispatch.Dispatcher
+	call.StateReader
 }
 
 // Service serves cursors and queues.

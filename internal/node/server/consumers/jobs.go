@@ -3,6 +3,7 @@ package consumers
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -15,6 +16,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/leader/dispatch"
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/jobs"
+	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -127,6 +129,9 @@ func (s *Service) readJobs(ctx context.Context, permit permitFunc, name target, 
 	}
 	return s.longPoll(ctx, by, 0, func(context.Context, time.Duration) (pollResult, error) {
 		resp, err := read()
+		if open, ok := errors.AsType[*catalog.OpenError](err); ok {
+			return pollResult{}, apierr.NotRead{Why: call.ExplainOpen(s.Catalog, s.Replica, open) + "; retry"}
+		}
 		if err != nil {
 			return pollResult{}, err
 		}

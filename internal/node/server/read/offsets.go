@@ -89,7 +89,7 @@ func (s *Service) offsets(ctx context.Context, q *readCall, unixNano *int64, las
 		}
 		resp.Stable = new(uint64(q.topic.ReadEnd()))
 		resp.RangeEnd = (*uint64)(&end)
-		resp.StableCause = s.explainOpen(&catalog.OpenError{Topic: q.topic.Name, Offset: q.topic.ReadEnd()})
+		resp.StableCause = call.ExplainOpen(s.Catalog, s.Replica, &catalog.OpenError{Topic: q.topic.Name, Offset: q.topic.ReadEnd()})
 	}
 	if last > 0 {
 		countdown := catalog.Countdown{Offset: q.topic.Next, Left: last}

@@ -16,7 +16,6 @@ import (
 	"github.com/logd-io/logd/internal/node/server/call"
 	"github.com/logd-io/logd/internal/node/server/progress"
 	"github.com/logd-io/logd/internal/replica"
-	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/replica/store/pack"
 	"github.com/logd-io/logd/internal/wire/record"
@@ -30,7 +29,7 @@ type Replica interface {
 	View() replica.View
 	Changes() <-chan struct{}
 	ReadIndex(ctx context.Context) (record.Position, error)
-	ReadState(read func(*machine.Machine)) bool
+	call.StateReader
 }
 
 // Service serves reads from this node's copy of the log.
@@ -382,4 +381,9 @@ func (s *Service) followTopic(stream grpc.ServerStream, q *readCall, seen uint64
 		}
 		return q.translateError(err)
 	})
+}
+
+// refuseOpen returns the error of a read that has waited in vain for a transaction.
+func (s *Service) refuseOpen(open *catalog.OpenError) error {
+	return apierr.NotRead{Why: call.ExplainOpen(s.Catalog, s.Replica, open) + "; retry, or read with a stream without an end, which waits"}
 }

@@ -226,6 +226,11 @@ func (s *Service) describeTopic(t catalog.Topic) (*logv1.Topic, error) {
 	if err != nil && t.Floor >= s.Catalog.View().Packed { // an unreadable pack must not hide all topics, so the estimate serves
 		return nil, err
 	}
+	if t.HasOpenRecords() || s.Catalog.View().Aborted.Overlaps(t.ID, e.Lowest, t.Next) {
+		if committed, err := s.Catalog.Space.BytesFrom(t.NoWait(), t.Floor); err == nil { // otherwise the estimate serves
+			e.Bytes = committed
+		}
+	}
 	cursors, queues := s.Catalog.Consumers.Count(t.Name)
 	awaitsRecord := !t.IsCopy() && t.TombstonesAwaitRecord() // a copy takes no record to end the wait
 	return apiconf.Topic(t.Config, &logv1.Topic{

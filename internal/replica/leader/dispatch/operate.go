@@ -145,10 +145,11 @@ func (d *Dispatcher) Purge(ctx context.Context, name record.Consumer, before *re
 	if err := in.cancelRanges(ctx, behind); err != nil {
 		return 0, err
 	}
+	purged := *in.Consumer
+	purged.Jobs = in.table // as it was before
 	var count uint64
 	for _, r := range append(behind, manifest.Range{To: stable}) {
-		_, n := in.table.Unfinished(r.From, r.To)
-		count += n
+		count += d.topics.Consumers.CountUnfinished(&in.Topic, &purged, r)
 	}
 	return count, nil
 }

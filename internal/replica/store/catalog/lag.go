@@ -68,6 +68,13 @@ func (cs *Consumers) Backlog(t Topic, consumer *machine.Consumer, lowest record.
 	return b.count(lowest, mayEndWithPurged)
 }
 
+// CountUnfinished returns how many records of a range a consumer has not finished. Gaps and aborted records do not count.
+func (cs *Consumers) CountUnfinished(t *Topic, consumer *machine.Consumer, r manifest.Range) uint64 {
+	b := cs.backlogOf(t, consumer, false)
+	_, count := b.unfinished(r.From, r.To)
+	return count
+}
+
 // backlog counts the unfinished records of a consumer at one moment.
 type backlog struct {
 	records  *Records
