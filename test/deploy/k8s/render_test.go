@@ -26,6 +26,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	policyv1 "k8s.io/api/policy/v1"
+	"k8s.io/apimachinery/pkg/api/validate/content"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/apimachinery/pkg/util/yaml"
@@ -235,8 +236,8 @@ func decode(t *testing.T, text []byte) []metav1.Object {
 		require.NoError(t, sigsyaml.UnmarshalStrict(doc, object), "%s", doc)
 		require.Empty(t, validation.IsDNS1123Subdomain(object.GetName()), "%s %q", kind, object.GetName())
 		for key, value := range object.GetLabels() {
-			require.Empty(t, validation.IsQualifiedName(key), key)
-			require.Empty(t, validation.IsValidLabelValue(value), value)
+			require.Empty(t, content.IsLabelKey(key), key)
+			require.Empty(t, content.IsLabelValue(value), value)
 		}
 		id := kind + " " + object.GetNamespace() + "/" + object.GetName()
 		require.False(t, seen[id], "%s appears twice", id)
