@@ -179,7 +179,7 @@ test-race-short: ## run the short tests of the data path with the race detector 
 	CGO_ENABLED=1 $(TEST) -race -short -p $(or $(TEST_P),3) -parallel 4 $(TEST_FLAGS) $(CONCURRENT)
 
 # The tests of other packages that -short skips or shrinks.
-SHORTENED = -run '^Test(UDPBlocked|ThreeNodesStartedAtOnceFormOneCluster|ManySimultaneousHandshakesSucceed)$$' ./internal/cluster/membership ./pkg/agent ./pkg/proxy
+SHORTENED = -run '^Test(UDPBlocked|ThreeNodesStartedAtOnceFormOneCluster|ManySimultaneousHandshakesSucceed|ACursorAndAPipe)$$' ./internal/cluster/membership ./pkg/agent ./pkg/proxy ./cmd/logd
 test-e2e: ## run the end-to-end, crash and other tests that make test leaves out (TEST_FLAGS)
 	$(TEST) -p 1 -skip '^Test(Long|Released|Smoke|Upgrade)' $(TEST_FLAGS) ./test/e2e ./test/soak ./test/crash
 	$(TEST) $(SHORTENED) $(TEST_FLAGS)
