@@ -24,7 +24,11 @@ func (e *Enforcer) checkedEntries(ctx context.Context, cuts []entry.Cut) (entrie
 		case err != nil:
 			return nil, err
 		case pinsJobs(&t):
-			if data := pinningEntry(e.cfg.Catalog, t, cut); data != nil {
+			data, err := e.pinningEntry(ctx, t, cut)
+			if err != nil {
+				return nil, err
+			}
+			if data != nil {
 				entries = append(entries, data)
 			}
 		case t.HasPartitionedKeys():
@@ -57,4 +61,21 @@ func (e *Enforcer) checkedEntries(ctx context.Context, cuts []entry.Cut) (entrie
 		entries = append(entries, entry.CutCheckedTopics(shared, sharedChecks))
 	}
 	return entries, nil
+}
+
+// besideSparedJobs returns the partitions of the topics with keys in which some partition spares jobs. That one keeps older records
+// than the others. A common floor has no check, so it would make all those records doubtful.
+func besideSparedJobs(c *catalog.Catalog) (partitions []catalog.Topic) {
+	seen := make(map[string]bool)
+	for _, id := range c.Keys.KeyedTopics() {
+		t, err := c.FindID(id)
+		base := record.BaseTopic(t.Name)
+		if err != nil || !t.HasPartitionedKeys() || !t.SparesJobs() || seen[base] {
+			continue
+		}
+		seen[base] = true
+		rows, _ := c.Rows(base) // a topic that was deleted meanwhile has none
+		partitions = append(partitions, rows...)
+	}
+	return partitions
 }

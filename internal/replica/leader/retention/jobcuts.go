@@ -1,6 +1,9 @@
 package retention
 
 import (
+	"context"
+	"time"
+
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/jobs"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
@@ -47,16 +50,22 @@ func cutLimit(c *catalog.Catalog, t catalog.Topic) (record.Position, error) {
 
 // pinningEntry returns the entry that makes a cut of a topic that pins jobs. It returns nil if the records at its ends are
 // unreadable for now, and the next plan tries again.
-func pinningEntry(c *catalog.Catalog, t catalog.Topic, cut entry.Cut) []byte {
+func (e *Enforcer) pinningEntry(ctx context.Context, t catalog.Topic, cut entry.Cut) ([]byte, error) {
+	c := e.cfg.Catalog
 	t = t.NoWait()
 	floor := min(cut.Floor, t.PositionAfter)
 	lowest, lowestErr := c.Records.Lowest(t)
 	offset, offsetErr := c.Records.OffsetFrom(t, floor)
 	if lowestErr != nil || offsetErr != nil || floor <= t.Floor {
-		return nil
+		return nil, nil //nolint:nilerr // the next plan tries again
+	}
+	floors := map[uint64]record.Position{t.ID: floor}
+	check, err := e.cfg.CheckCuts(ctx, record.BaseTopic(t.Name), floors, time.Now().Add(catalog.IndexPatience))
+	if err != nil {
+		return nil, err
 	}
 	return entry.ChangeKeep(entry.Keep{
 		Op: entry.RaiseFloor, Topic: t.Name, ID: t.ID, Config: cut.Config,
-		From: entry.Boundary{Position: t.Floor, Offset: lowest}, To: entry.Boundary{Position: floor, Offset: offset},
-	})
+		From: entry.Boundary{Position: t.Floor, Offset: lowest}, To: entry.Boundary{Position: floor, Offset: offset}, Checked: check,
+	}), nil
 }

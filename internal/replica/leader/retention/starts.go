@@ -199,7 +199,8 @@ func (s *starts) withdrawAgeFloors() {
 }
 
 // admitAgeFloors divides common floors into those that may be proposed, and those that would pass a reported start or a hold.
-// For a blocked floor, ageCuts cuts the topics of that age one by one, so that only those partitions wait.
+// For a blocked floor, ageCuts cuts the topics of that age one by one, so that only those partitions wait. It also blocks a floor
+// that needs a check of keys.
 func (s *starts) admitAgeFloors(floors []entry.Floor) (admitted, blocked []entry.Floor) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -226,6 +227,9 @@ func (s *starts) admitAgeFloors(floors []entry.Floor) (admitted, blocked []entry
 		for i := range rows {
 			check(&rows[i], holds)
 		}
+	}
+	for _, t := range besideSparedJobs(s.catalog) {
+		check(&t, keptStarts{{}})
 	}
 	for _, f := range floors {
 		if isBlocked[f.Age] {
