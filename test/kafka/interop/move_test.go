@@ -36,6 +36,7 @@ func TestMoveFromKafka(t *testing.T) {
 	logd.awaitCopy(kafka, "orders")
 	until(t, "logd has the groups' offsets", func() bool {
 		described := logd.run("kafka-consumer-groups --describe --all-groups")
+		t.Log(described)
 		return len(regexp.MustCompile(`billing orders \d \d+ \d+ 0 |connect-slow orders`).FindAllString(described, -1)) == 4
 	})
 	require.NoError(t, mirror.Signal(syscall.SIGTERM))
