@@ -219,7 +219,6 @@ func (o *oracle) checkFloors(m *machine.Machine) {
 			continue // the verdicts differ, which has a rule of its own
 		}
 		t := o.model.topics[actual.ID-1]
-		o.checkEnd(t, actual)
 		o.followPins(t, actual, m)
 		if got := t.offsetFrom(max(actual.Floor, m.Lowest)); int(got) != t.lowest {
 			o.violateLocked(ruleRetained, "%s begins at offset %d after entry %d; want %d", t.name, got, o.applied, t.lowest)

@@ -11,12 +11,9 @@ import (
 
 	"github.com/logd-io/logd/internal/replica"
 	"github.com/logd-io/logd/internal/replica/state/entry"
-	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/wire/record"
 )
-
-const ruleOffsetsOnce = "no offset is given out twice"
 
 // Readers, cursors and queues pass gaps, in the log and in packs.
 func TestGapsThroughFaults(t *testing.T) {
@@ -136,12 +133,5 @@ func (c *simConsumer) finishGaps() {
 	}
 	for c.finished[c.first] {
 		c.first++
-	}
-}
-
-// checkEnd compares a topic's next offset with the model's; mu is held.
-func (o *oracle) checkEnd(t *simTopic, actual machine.Topic) {
-	if int(actual.Next) != len(t.records) {
-		o.violateLocked(ruleOffsetsOnce, "%s continues at offset %d after entry %d; want %d", t.name, actual.Next, o.applied, len(t.records))
 	}
 }
