@@ -213,6 +213,9 @@ func (w *world) noteRestore(r *restore) {
 		w.noteErasure(first, func(x *item) bool { return x.key == key })
 	}
 	w.noteErasure(first, r.isErased)
+	for _, t := range w.withLetters(r.target()) {
+		t.forcedTo = 0 // the cluster gets the placeholders of erasures, but not their requests for a compaction
+	}
 }
 
 // noteReturn changes a saved partition by "What a backup keeps" in docs/reference/operations.md.
