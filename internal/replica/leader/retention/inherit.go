@@ -25,21 +25,26 @@ func (l leader) beginTerm(term uint64) {
 			continue
 		}
 		l.inheritHold(&t)
-		if !t.HasRecords() || !mayHaveReaders(c, &t) {
-			continue
-		}
-		// Skip a partition whose first record was appended in this term. It was empty before, so no earlier leader can
-		// have reported a start that needs protection.
-		if appended, _, err := c.Records.AppendedBefore(t.Floor + 1); err != nil || appended <= l.followedAt.Load() {
+		if l.mayHaveReaders(&t) {
 			_, _ = l.ReportStart(t.ID) // a topic that was deleted meanwhile has no start
 		}
 	}
 }
 
-// mayHaveReaders reports whether an earlier leader may have reported the start of t. Format 5 does not tell.
-func mayHaveReaders(c *catalog.Catalog, t *catalog.Topic) bool {
-	first, _ := c.Find(record.BaseTopic(t.Name)) // a topic that was deleted meanwhile has none
-	return c.Format() < entry.Format6 || first.HasReportedStart
+// mayHaveReaders reports whether an earlier leader may have reported the start of t. That counts in an empty partition too, whose
+// next records the reader expects.
+func (l leader) mayHaveReaders(t *catalog.Topic) bool {
+	c := l.cfg.Catalog
+	if c.Format() >= entry.Format6 {
+		first, _ := c.Find(record.BaseTopic(t.Name)) // a topic that was deleted meanwhile has none
+		return first.HasReportedStart
+	}
+	// Format 5 does not tell, so each partition with records from before this term counts.
+	if !t.HasRecords() {
+		return false
+	}
+	appended, _, err := c.Records.AppendedBefore(t.Floor + 1)
+	return err != nil || appended <= l.followedAt.Load()
 }
 
 // noteFollowing notes that this node does not lead now.
