@@ -199,25 +199,40 @@ func (w *world) runNow(t *topic, q *queue, j *job) {
 }
 
 func (w *world) purge(t *topic, q *queue, before uint64) {
-	w.callQueue("purge", t, q.name, before, func(ctx context.Context, cq *client.Queue) error {
+	w.callPurge("purge", t, q, before, func(j *job) bool { return j.record.offset < before }, func(ctx context.Context, cq *client.Queue) error {
 		_, err := cq.PurgeBefore(ctx, before)
 		return err
-	}, func() { q.drop(purged, func(j *job) bool { return !j.isDead() && j.record.offset < before }) })
+	})
 }
 
 // purgeByAge does what "logd queue purge -before" does with an age.
 func (w *world) purgeByAge(t *topic, q *queue, age time.Duration) {
 	at := time.Now().Add(-age - time.Second/10) // no record has exactly that time
-	w.callQueue("purge by age", t, q.name, age, func(ctx context.Context, cq *client.Queue) error {
+	w.callPurge("purge by age", t, q, age, func(j *job) bool { return j.record.appendedAt.Before(at) }, func(ctx context.Context, cq *client.Queue) error {
 		before, err := cq.OffsetAt(ctx, at)
 		if err != nil {
 			return err
 		}
 		_, err = cq.PurgeBefore(ctx, before)
 		return err
-	}, func() {
-		q.drop(purged, func(j *job) bool { return !j.isDead() && j.record.appendedAt.Before(at) })
 	})
+}
+
+// callPurge follows: at queues.max_jobs, a purge "may fail behind the first open record, after it has cancelled the earlier jobs".
+func (w *world) callPurge(name string, t *topic, q *queue, details any, isNamed func(*job) bool, send func(context.Context, *client.Queue) error) {
+	isPurged := func(j *job) bool { return !j.isDead() && isNamed(j) }
+	w.callQueue(name, t, q.name, details, func(ctx context.Context, cq *client.Queue) error {
+		err := send(ctx, cq)
+		if err == nil || !isRefusal(err) || !w.hasTransaction(t) {
+			return err
+		}
+		for _, j := range q.jobs {
+			if isPurged(j) {
+				j.allow(purged)
+			}
+		}
+		return err
+	}, func() { q.drop(purged, isPurged) })
 }
 
 func (w *world) rewind(t *topic, q *queue, to uint64) {

@@ -215,6 +215,12 @@ func (w *world) noteRestore(r *restore) {
 	w.noteErasure(first, r.isErased)
 	for _, t := range w.withLetters(r.target()) {
 		t.forcedTo = 0 // the cluster gets the placeholders of erasures, but not their requests for a compaction
+		if r.erasureList() == "" {
+			continue
+		}
+		for _, x := range t.readable() { // the erasures compact by the backup's settings, before any block applies
+			x.allow(t.mayCompact(x, view{TopicConfig: t.config})...)
+		}
 	}
 }
 
