@@ -23,7 +23,7 @@ func TestMoveFromKafka(t *testing.T) {
 	logd := operator{t: t, broker: w.sidecars[0]}
 	fillOrders(kafka)
 	fillPrices(kafka)
-	require.Len(t, kafka.readAs("billing", "orders"), 460)
+	require.Len(t, kafka.readAs("connect-billing", "orders"), 460)
 	kafka.run("kafka-consumer-groups --group connect-slow --topic orders --reset-offsets --to-offset 250 --execute")
 	// The record at this offset is compacted away, so MirrorMaker cannot translate it.
 	kafka.run("kafka-consumer-groups --group far-behind --topic prices --reset-offsets --to-offset 1 --execute")
@@ -32,12 +32,13 @@ func TestMoveFromKafka(t *testing.T) {
 	logd.awaitCopy(kafka, "prices")
 	require.NoError(t, w.leader(t).Kill())
 	produceAll(t, kafka.connect(), orderRecords(300, 50)...)
-	require.Len(t, kafka.readAs("billing", "orders"), 100)
+	require.Len(t, kafka.readAs("connect-billing", "orders"), 100)
 	logd.awaitCopy(kafka, "orders")
+	// MirrorMaker may find no translation for a group that lags. The guide therefore waits only for those that have caught up.
 	until(t, "logd has the groups' offsets", func() bool {
 		described := logd.run("kafka-consumer-groups --describe --all-groups")
 		t.Log(described)
-		return len(regexp.MustCompile(`billing orders \d \d+ \d+ 0 |connect-slow orders`).FindAllString(described, -1)) == 4
+		return len(regexp.MustCompile(`connect-billing orders \d \d+ \d+ 0 `).FindAllString(described, -1)) == 2
 	})
 	require.NoError(t, mirror.Signal(syscall.SIGTERM))
 	_, err := mirror.Wait(testutil.Context(t, timeout))
@@ -50,7 +51,7 @@ func TestMoveFromKafka(t *testing.T) {
 	require.Len(t, unread, 200)
 	require.Subset(t, logd.readAs("connect-slow", "orders"), unread)
 	produceAll(t, logd.connect(), orderRecords(350, 1)...)
-	require.Equal(t, logd.read("-C", "-t", "orders", "-o", "-1"), logd.readAs("billing", "orders"))
+	require.Equal(t, logd.read("-C", "-t", "orders", "-o", "-1"), logd.readAs("connect-billing", "orders"))
 
 	keys := "http://" + w.Proxy[0].Addr + "/v1/topics/prices/keys/"
 	require.Equal(t, "3", run(t, "", "curl", "-fsS", keys+"tea"))
