@@ -1018,8 +1018,10 @@ type HoldCursorRequest struct {
 	Exclusive       bool                   `protobuf:"varint,4,opt,name=exclusive,proto3" json:"exclusive,omitempty"`
 	TakeOver        bool                   `protobuf:"varint,5,opt,name=take_over,json=takeOver,proto3" json:"take_over,omitempty"`
 	TakeOverAfterMs uint32                 `protobuf:"varint,6,opt,name=take_over_after_ms,json=takeOverAfterMs,proto3" json:"take_over_after_ms,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The stream reads all partitions, and goes on when the topic grows.
+	AllPartitions bool `protobuf:"varint,7,opt,name=all_partitions,json=allPartitions,proto3" json:"all_partitions,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HoldCursorRequest) Reset() {
@@ -1094,6 +1096,13 @@ func (x *HoldCursorRequest) GetTakeOverAfterMs() uint32 {
 	return 0
 }
 
+func (x *HoldCursorRequest) GetAllPartitions() bool {
+	if x != nil {
+		return x.AllPartitions
+	}
+	return false
+}
+
 type HoldCursorResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	TopicId uint64                 `protobuf:"varint,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
@@ -1106,7 +1115,12 @@ type HoldCursorResponse struct {
 	// Always true. The proxies of protocol 5 need it.
 	RecordChecks bool `protobuf:"varint,6,opt,name=record_checks,json=recordChecks,proto3" json:"record_checks,omitempty"`
 	// The cursor's. Records below it must not come from a node whose clean offset is lower.
-	CleanOffset   uint64 `protobuf:"varint,7,opt,name=clean_offset,json=cleanOffset,proto3" json:"clean_offset,omitempty"`
+	CleanOffset uint64 `protobuf:"varint,7,opt,name=clean_offset,json=cleanOffset,proto3" json:"clean_offset,omitempty"`
+	// After all_partitions, from format 6 on: the count of partitions, and the bookmark and the min_index
+	// of a FetchRequest. The offsets above are those of partition 0.
+	Partitions    uint32 `protobuf:"varint,8,opt,name=partitions,proto3" json:"partitions,omitempty"`
+	Bookmark      string `protobuf:"bytes,9,opt,name=bookmark,proto3" json:"bookmark,omitempty"`
+	Index         uint64 `protobuf:"varint,10,opt,name=index,proto3" json:"index,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1186,6 +1200,27 @@ func (x *HoldCursorResponse) GetRecordChecks() bool {
 func (x *HoldCursorResponse) GetCleanOffset() uint64 {
 	if x != nil {
 		return x.CleanOffset
+	}
+	return 0
+}
+
+func (x *HoldCursorResponse) GetPartitions() uint32 {
+	if x != nil {
+		return x.Partitions
+	}
+	return 0
+}
+
+func (x *HoldCursorResponse) GetBookmark() string {
+	if x != nil {
+		return x.Bookmark
+	}
+	return ""
+}
+
+func (x *HoldCursorResponse) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
 	}
 	return 0
 }
@@ -1297,15 +1332,24 @@ type FetchRequest struct {
 	TopicId uint64 `protobuf:"varint,10,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
 	// The caller understands holes and tombstones. Any other is too old.
 	WithHoles bool `protobuf:"varint,11,opt,name=with_holes,json=withHoles,proto3" json:"with_holes,omitempty"`
-	// FetchTopicStream only: a client's encoded log.v1.TopicConsumeRequest for all partitions of the
-	// topic. The responses then have the field responses in place of batches.
+	// A client's encoded log.v1.TopicConsumeRequest: a stream of all partitions of the topic, or for
+	// FetchTopic a cursor's batch. The responses then have the field responses in place of batches.
 	WholeRequest []byte `protobuf:"bytes,12,opt,name=whole_request,json=wholeRequest,proto3" json:"whole_request,omitempty"`
-	// With whole_request: continue after the response that had this bookmark.
+	// With whole_request: continue after the response that had this bookmark. A cursor begins with the
+	// token that the leader has granted.
 	Bookmark string `protobuf:"bytes,13,opt,name=bookmark,proto3" json:"bookmark,omitempty"`
 	// FetchTopicStream only: the caller takes batches with the field compressed.
 	WithCompressed bool `protobuf:"varint,14,opt,name=with_compressed,json=withCompressed,proto3" json:"with_compressed,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// With a cursor: the node must have applied the entry with this index, or returns BEHIND.
+	MinIndex uint64 `protobuf:"varint,15,opt,name=min_index,json=minIndex,proto3" json:"min_index,omitempty"`
+	// With whole_request: the caller's streams take turns at its memory. The node ends the stream once
+	// the fields responses of its messages have this many bytes. 0: no limit.
+	TurnBytes uint32 `protobuf:"varint,20,opt,name=turn_bytes,json=turnBytes,proto3" json:"turn_bytes,omitempty"`
+	// With whole_request: the caller has reserved no memory, and only follows the topic's end. The node
+	// returns RESOURCE_EXHAUSTED rather than send more bytes than this on its way there. 0: no limit.
+	UnreservedBytes uint32 `protobuf:"varint,21,opt,name=unreserved_bytes,json=unreservedBytes,proto3" json:"unreserved_bytes,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *FetchRequest) Reset() {
@@ -1422,6 +1466,27 @@ func (x *FetchRequest) GetWithCompressed() bool {
 	return false
 }
 
+func (x *FetchRequest) GetMinIndex() uint64 {
+	if x != nil {
+		return x.MinIndex
+	}
+	return 0
+}
+
+func (x *FetchRequest) GetTurnBytes() uint32 {
+	if x != nil {
+		return x.TurnBytes
+	}
+	return 0
+}
+
+func (x *FetchRequest) GetUnreservedBytes() uint32 {
+	if x != nil {
+		return x.UnreservedBytes
+	}
+	return 0
+}
+
 type FetchResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Batches []*Batch               `protobuf:"bytes,1,rep,name=batches,proto3" json:"batches,omitempty"`
@@ -1432,7 +1497,7 @@ type FetchResponse struct {
 	CleanOffset *uint64 `protobuf:"varint,6,opt,name=clean_offset,json=cleanOffset,proto3,oneof" json:"clean_offset,omitempty"`
 	Horizon     uint64  `protobuf:"varint,7,opt,name=horizon,proto3" json:"horizon,omitempty"`
 	// After whole_request, always present and first: the client's log.v1.ConsumeResponses, each with
-	// gRPC's prefix of five bytes.
+	// gRPC's prefix of five bytes. FetchTopic has one without a prefix, or none if it has found nothing.
 	Responses []byte `protobuf:"bytes,8,opt,name=responses,proto3,oneof" json:"responses,omitempty"`
 	// Where the stream continues after those. Empty: where it continued before.
 	Bookmark string `protobuf:"bytes,9,opt,name=bookmark,proto3" json:"bookmark,omitempty"`
@@ -5397,14 +5462,15 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\bposition\x18\x02 \x01(\x04R\bposition\"B\n" +
 	"\fFinishAnswer\x12\x1a\n" +
 	"\bresponse\x18\x01 \x01(\fR\bresponse\x12\x16\n" +
-	"\x06status\x18\x02 \x01(\fR\x06status\"\xbd\x01\n" +
+	"\x06status\x18\x02 \x01(\fR\x06status\"\xe4\x01\n" +
 	"\x11HoldCursorRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x16\n" +
 	"\x06cursor\x18\x02 \x01(\tR\x06cursor\x12\x12\n" +
 	"\x04done\x18\x03 \x01(\tR\x04done\x12\x1c\n" +
 	"\texclusive\x18\x04 \x01(\bR\texclusive\x12\x1b\n" +
 	"\ttake_over\x18\x05 \x01(\bR\btakeOver\x12+\n" +
-	"\x12take_over_after_ms\x18\x06 \x01(\rR\x0ftakeOverAfterMs\"\xdb\x01\n" +
+	"\x12take_over_after_ms\x18\x06 \x01(\rR\x0ftakeOverAfterMs\x12%\n" +
+	"\x0eall_partitions\x18\a \x01(\bR\rallPartitions\"\xad\x02\n" +
 	"\x12HoldCursorResponse\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x16\n" +
@@ -5412,14 +5478,20 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\askipped\x18\x04 \x01(\x04R\askipped\x12\x1a\n" +
 	"\bposition\x18\x05 \x01(\x04R\bposition\x12#\n" +
 	"\rrecord_checks\x18\x06 \x01(\bR\frecordChecks\x12!\n" +
-	"\fclean_offset\x18\a \x01(\x04R\vcleanOffset\"\xd5\x01\n" +
+	"\fclean_offset\x18\a \x01(\x04R\vcleanOffset\x12\x1e\n" +
+	"\n" +
+	"partitions\x18\b \x01(\rR\n" +
+	"partitions\x12\x1a\n" +
+	"\bbookmark\x18\t \x01(\tR\bbookmark\x12\x14\n" +
+	"\x05index\x18\n" +
+	" \x01(\x04R\x05index\"\xd5\x01\n" +
 	"\x0eAppendResponse\x12%\n" +
 	"\x0efirst_sequence\x18\x01 \x01(\x04R\rfirstSequence\x12!\n" +
 	"\ffirst_offset\x18\x02 \x01(\x04R\vfirstOffset\x12\x14\n" +
 	"\x05count\x18\x03 \x01(\rR\x05count\x12\x1c\n" +
 	"\tduplicate\x18\x04 \x01(\bR\tduplicate\x12\x1a\n" +
 	"\bposition\x18\x05 \x01(\x04R\bposition\x12)\n" +
-	"\x05parts\x18\x06 \x03(\v2\x13.node.v1.PartResultR\x05parts\"\x8c\x03\n" +
+	"\x05parts\x18\x06 \x03(\v2\x13.node.v1.PartResultR\x05parts\"\xf3\x03\n" +
 	"\fFetchRequest\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12!\n" +
 	"\fmin_position\x18\x02 \x01(\x04R\vminPosition\x12\x1b\n" +
@@ -5434,7 +5506,11 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"with_holes\x18\v \x01(\bR\twithHoles\x12#\n" +
 	"\rwhole_request\x18\f \x01(\fR\fwholeRequest\x12\x1a\n" +
 	"\bbookmark\x18\r \x01(\tR\bbookmark\x12'\n" +
-	"\x0fwith_compressed\x18\x0e \x01(\bR\x0ewithCompressedJ\x04\b\a\x10\bJ\x04\b\b\x10\t\"\xd0\x02\n" +
+	"\x0fwith_compressed\x18\x0e \x01(\bR\x0ewithCompressed\x12\x1b\n" +
+	"\tmin_index\x18\x0f \x01(\x04R\bminIndex\x12\x1d\n" +
+	"\n" +
+	"turn_bytes\x18\x14 \x01(\rR\tturnBytes\x12)\n" +
+	"\x10unreserved_bytes\x18\x15 \x01(\rR\x0funreservedBytesJ\x04\b\a\x10\bJ\x04\b\b\x10\t\"\xd0\x02\n" +
 	"\rFetchResponse\x12(\n" +
 	"\abatches\x18\x01 \x03(\v2\x0e.node.v1.BatchR\abatches\x12\x18\n" +
 	"\avisible\x18\x02 \x01(\x04R\avisible\x12\x19\n" +

@@ -164,7 +164,9 @@ type Cursor struct {
 	// If not 0, the figures are the sums of so many partitions.
 	Partitions uint32 `protobuf:"varint,7,opt,name=partitions,proto3" json:"partitions,omitempty"`
 	// How many further records are open or wait behind an open one. Transactions.List names the transaction.
-	Held          uint64 `protobuf:"varint,8,opt,name=held,proto3" json:"held,omitempty"`
+	Held uint64 `protobuf:"varint,8,opt,name=held,proto3" json:"held,omitempty"`
+	// How many calls and streams wait for the cursor's reader to leave.
+	Standbys      uint32 `protobuf:"varint,9,opt,name=standbys,proto3" json:"standbys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -251,6 +253,13 @@ func (x *Cursor) GetPartitions() uint32 {
 func (x *Cursor) GetHeld() uint64 {
 	if x != nil {
 		return x.Held
+	}
+	return 0
+}
+
+func (x *Cursor) GetStandbys() uint32 {
+	if x != nil {
+		return x.Standbys
 	}
 	return 0
 }
@@ -1735,7 +1744,7 @@ var File_log_v1_consumers_proto protoreflect.FileDescriptor
 
 const file_log_v1_consumers_proto_rawDesc = "" +
 	"\n" +
-	"\x16log/v1/consumers.proto\x12\x06log.v1\x1a\x10log/v1/log.proto\"\xb9\x01\n" +
+	"\x16log/v1/consumers.proto\x12\x06log.v1\x1a\x10log/v1/log.proto\"\xd5\x01\n" +
 	"\x06Cursor\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -1746,7 +1755,8 @@ const file_log_v1_consumers_proto_rawDesc = "" +
 	"\n" +
 	"partitions\x18\a \x01(\rR\n" +
 	"partitions\x12\x12\n" +
-	"\x04held\x18\b \x01(\x04R\x04held\"Q\n" +
+	"\x04held\x18\b \x01(\x04R\x04held\x12\x1a\n" +
+	"\bstandbys\x18\t \x01(\rR\bstandbys\"Q\n" +
 	"\rCommitRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x16\n" +
 	"\x06cursor\x18\x02 \x01(\tR\x06cursor\x12\x12\n" +

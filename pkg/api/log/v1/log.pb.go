@@ -604,7 +604,7 @@ func (x *TopicPoint) GetLast() uint64 {
 type ConsumeResponse struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Record *Record                `protobuf:"bytes,2,opt,name=record,proto3" json:"record,omitempty"`
-	// Only with a cursor. Sending it back commits all records up to this one.
+	// Only with a cursor. Sending it back commits all records up to this one, in all partitions.
 	Done string `protobuf:"bytes,3,opt,name=done,proto3" json:"done,omitempty"`
 	// Only with a cursor: how many unread records before this one retention deleted.
 	Skipped uint64 `protobuf:"varint,4,opt,name=skipped,proto3" json:"skipped,omitempty"`
@@ -614,22 +614,20 @@ type ConsumeResponse struct {
 	// Only after with_holes, in place of a record: compaction has removed the records up to this
 	// offset, where the stream continues.
 	HoleEnd uint64 `protobuf:"varint,6,opt,name=hole_end,json=holeEnd,proto3" json:"hole_end,omitempty"`
-	// Only from Consume with a cursor, for proxies: the cluster accepts the done token of a batch.
-	// A record with partition but without this field signals key order: its key may be in several
-	// partitions, so the next record must come from Consume too, or lie below batch_end.
+	// Only from Consume with a cursor on one partition, for programs of v0.5.0. Always true there.
 	BatchTokens bool `protobuf:"varint,7,opt,name=batch_tokens,json=batchTokens,proto3" json:"batch_tokens,omitempty"`
 	// The record's partition. It is set if the request has the bare name of a topic with several.
 	Partition *uint32 `protobuf:"varint,8,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
-	// Only after with_batches, in place of record: one or more records, in order. skipped and
-	// clean_offset belong to the first of them, and bookmark to the last. All have the same partition.
+	// Only after with_batches or max_records, in place of record: one or more records, in order. skipped and
+	// clean_offset belong to the first of them, and bookmark to the last. In a stream, all have the same partition.
 	Records []*Record `protobuf:"bytes,9,rep,name=records,proto3" json:"records,omitempty"`
-	// Only with records and a cursor, in place of done: the token of each record.
+	// Only in a stream with records and a cursor, in place of done: the token of each record.
 	DoneTokens []string `protobuf:"bytes,10,rep,name=done_tokens,json=doneTokens,proto3" json:"done_tokens,omitempty"`
-	// Only from Consume with a cursor, on the bare name of several partitions with keys. A stream of this
-	// record's partition may go on up to this offset, exclusive, and each key still keeps its order.
+	// Only from Consume with a cursor on several partitions, for programs of v0.5.0: the offset after the record.
 	BatchEnd uint64 `protobuf:"varint,11,opt,name=batch_end,json=batchEnd,proto3" json:"batch_end,omitempty"`
-	// Only after all_partitions, in every response: another stream continues here with
-	// TopicRange.bookmark. The first response has no record, and later ones may lack one too.
+	// Without a cursor, in every response after all_partitions, and of a plain stream once its topic
+	// has several partitions: another stream continues here with TopicRange.bookmark. After
+	// all_partitions, the first response has no record, and later ones may lack one too.
 	Bookmark string `protobuf:"bytes,12,opt,name=bookmark,proto3" json:"bookmark,omitempty"`
 	// Only after all_partitions, in place of a record: the range is complete, and the stream ends.
 	// With this bookmark and a new until, another stream reads what was appended since.
@@ -639,7 +637,11 @@ type ConsumeResponse struct {
 	// Only after all_partitions, in the first response and after a growth: the count of partitions.
 	Partitions uint32 `protobuf:"varint,15,opt,name=partitions,proto3" json:"partitions,omitempty"`
 	// Only after with_compressed, in place of records: the same records, as the node stores them.
-	Compressed    []*CompressedRecords `protobuf:"bytes,16,rep,name=compressed,proto3" json:"compressed,omitempty"`
+	Compressed []*CompressedRecords `protobuf:"bytes,16,rep,name=compressed,proto3" json:"compressed,omitempty"`
+	// Only after max_records, on the bare name of a topic with several partitions: the partition of each record.
+	RecordPartitions []uint32 `protobuf:"varint,17,rep,packed,name=record_partitions,json=recordPartitions,proto3" json:"record_partitions,omitempty"`
+	// Only from Consume with a cursor, in place of a record: another reader has the cursor. Call again.
+	Standby       bool `protobuf:"varint,18,opt,name=standby,proto3" json:"standby,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -777,6 +779,20 @@ func (x *ConsumeResponse) GetCompressed() []*CompressedRecords {
 		return x.Compressed
 	}
 	return nil
+}
+
+func (x *ConsumeResponse) GetRecordPartitions() []uint32 {
+	if x != nil {
+		return x.RecordPartitions
+	}
+	return nil
+}
+
+func (x *ConsumeResponse) GetStandby() bool {
+	if x != nil {
+		return x.Standby
+	}
+	return false
 }
 
 // CompressedRecords has records of one partition with consecutive offsets.
@@ -1303,7 +1319,7 @@ const file_log_v1_log_proto_rawDesc = "" +
 	"\x04time\x18\x01 \x01(\x03H\x00R\x04time\x88\x01\x01\x12\x17\n" +
 	"\x04last\x18\x02 \x01(\x04H\x01R\x04last\x88\x01\x01B\a\n" +
 	"\x05_timeB\a\n" +
-	"\x05_last\"\xa6\x04\n" +
+	"\x05_last\"\xed\x04\n" +
 	"\x0fConsumeResponse\x12&\n" +
 	"\x06record\x18\x02 \x01(\v2\x0e.log.v1.RecordR\x06record\x12\x12\n" +
 	"\x04done\x18\x03 \x01(\tR\x04done\x12\x18\n" +
@@ -1325,7 +1341,9 @@ const file_log_v1_log_proto_rawDesc = "" +
 	"partitions\x129\n" +
 	"\n" +
 	"compressed\x18\x10 \x03(\v2\x19.log.v1.CompressedRecordsR\n" +
-	"compressedB\x0f\n" +
+	"compressed\x12+\n" +
+	"\x11record_partitions\x18\x11 \x03(\rR\x10recordPartitions\x12\x18\n" +
+	"\astandby\x18\x12 \x01(\bR\astandbyB\x0f\n" +
 	"\r_clean_offsetB\f\n" +
 	"\n" +
 	"_partitionJ\x04\b\x01\x10\x02\"\xcc\x01\n" +

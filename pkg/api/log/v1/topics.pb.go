@@ -398,24 +398,26 @@ type TopicConsumeRequest struct {
 	// If not 0, the response is TOPIC_NOT_FOUND unless the topic has this id. A
 	// consumer that resumes sends it, since the name may mean a new topic by then.
 	TopicId uint64 `protobuf:"varint,4,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
-	// Read from this cursor's offset; offset and topic_id must be 0. The next five fields need
-	// a cursor.
+	// Read from this cursor's offset; offset and topic_id must be 0. On a topic's bare name, a cursor reads
+	// all partitions in the order of their appends, and has one reader at a time: other calls and streams
+	// wait as standbys. The next five fields need a cursor.
 	Cursor string `protobuf:"bytes,5,opt,name=cursor,proto3" json:"cursor,omitempty"`
 	// The done of an earlier response: reading continues after its record. Consume also commits
 	// up to that record, within about 100 ms. A stream never commits.
 	Done string `protobuf:"bytes,6,opt,name=done,proto3" json:"done,omitempty"`
 	// Consume only: how long to wait for a record, at most 5 minutes. If none comes, the response
-	// has only done.
+	// has only done. A call with neither done nor wait_ms only looks: it waits for no other reader,
+	// and none waits for it.
 	WaitMs uint32 `protobuf:"varint,7,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
 	// ConsumeStream only: wait until no other exclusive stream owns the cursor, and take it
-	// over. The former owner gets CURSOR_MOVED from then on.
+	// over. The former owner gets CURSOR_MOVED from then on. Only a partition's name needs this field.
 	Exclusive bool `protobuf:"varint,8,opt,name=exclusive,proto3" json:"exclusive,omitempty"`
-	// With exclusive: replace the owner at once. Do not set it again after CURSOR_MOVED, or two
+	// ConsumeStream only: replace the owner at once. Do not set it again after CURSOR_MOVED, or two
 	// consumers keep replacing each other.
 	TakeOver bool `protobuf:"varint,9,opt,name=take_over,json=takeOver,proto3" json:"take_over,omitempty"`
-	// With exclusive: replace the owner once records have waited this long without any commit.
-	// It is at least 1,000, and must exceed the longest time between a healthy owner's commits.
-	// 0: wait until the owner's stream ends.
+	// Replace the cursor's reader once records have waited this long without any commit. It is at
+	// least 1,000, and must exceed the longest time between a healthy reader's commits.
+	// 0: wait until the owner's stream ends, or 30 s for a reader that calls Consume.
 	TakeOverAfterMs uint32 `protobuf:"varint,10,opt,name=take_over_after_ms,json=takeOverAfterMs,proto3" json:"take_over_after_ms,omitempty"`
 	// A reader that resumes without a cursor sends the lowest clean_offset that it has received.
 	// It then gets TOMBSTONES_MISSED if tombstones that it needs have expired unread.
@@ -429,10 +431,10 @@ type TopicConsumeRequest struct {
 	// times as fast for small records. The server never waits to fill a response. A server that does
 	// not know this field sets record instead, so read both.
 	WithBatches bool `protobuf:"varint,14,opt,name=with_batches,json=withBatches,proto3" json:"with_batches,omitempty"`
-	// ConsumeStream only, without a cursor: read a range of all partitions in the order of their
+	// ConsumeStream only: read a range of all partitions in the order of their
 	// appends, with bookmarks. An offset continues a stream from before the topic grew: partition 0
 	// from there, and the others from offset 0. Offset 0 does so only with clean_offset, and otherwise
-	// means the earliest record.
+	// means the earliest record. With a cursor the range must be empty, and only with_holes needs it.
 	AllPartitions *TopicRange `protobuf:"bytes,15,opt,name=all_partitions,json=allPartitions,proto3" json:"all_partitions,omitempty"`
 	// With with_batches: records that are stored compressed may come that way, in the field compressed.
 	// The server chooses for each response, so read records too. A stream with a cursor gets none, and
@@ -440,8 +442,11 @@ type TopicConsumeRequest struct {
 	WithCompressed bool `protobuf:"varint,16,opt,name=with_compressed,json=withCompressed,proto3" json:"with_compressed,omitempty"`
 	// With with_batches: a response may have several hundred KiB of records, instead of 32 KiB.
 	WithLargeBatches bool `protobuf:"varint,17,opt,name=with_large_batches,json=withLargeBatches,proto3" json:"with_large_batches,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Consume with a cursor only: respond with up to so many records, in the field records, and with one
+	// done for all of them. The server never waits to fill a batch, and ends it at about 1 MiB.
+	MaxRecords    uint32 `protobuf:"varint,18,opt,name=max_records,json=maxRecords,proto3" json:"max_records,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TopicConsumeRequest) Reset() {
@@ -591,6 +596,13 @@ func (x *TopicConsumeRequest) GetWithLargeBatches() bool {
 		return x.WithLargeBatches
 	}
 	return false
+}
+
+func (x *TopicConsumeRequest) GetMaxRecords() uint32 {
+	if x != nil {
+		return x.MaxRecords
+	}
+	return 0
 }
 
 type TopicOffsetsRequest struct {
@@ -2530,7 +2542,7 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"\tduplicate\x18\x02 \x01(\bR\tduplicate\x121\n" +
 	"\n" +
 	"placements\x18\x03 \x03(\v2\x11.log.v1.PlacementR\n" +
-	"placements\"\xdb\x04\n" +
+	"placements\"\xfc\x04\n" +
 	"\x13TopicConsumeRequest\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\"\n" +
 	"\flinearizable\x18\x02 \x01(\bR\flinearizable\x12\x14\n" +
@@ -2551,7 +2563,9 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"\fwith_batches\x18\x0e \x01(\bR\vwithBatches\x129\n" +
 	"\x0eall_partitions\x18\x0f \x01(\v2\x12.log.v1.TopicRangeR\rallPartitions\x12'\n" +
 	"\x0fwith_compressed\x18\x10 \x01(\bR\x0ewithCompressed\x12,\n" +
-	"\x12with_large_batches\x18\x11 \x01(\bR\x10withLargeBatchesB\x0f\n" +
+	"\x12with_large_batches\x18\x11 \x01(\bR\x10withLargeBatches\x12\x1f\n" +
+	"\vmax_records\x18\x12 \x01(\rR\n" +
+	"maxRecordsB\x0f\n" +
 	"\r_clean_offset\"a\n" +
 	"\x13TopicOffsetsRequest\x12\x17\n" +
 	"\x04time\x18\x01 \x01(\x03H\x00R\x04time\x88\x01\x01\x12\x14\n" +
