@@ -25,7 +25,7 @@ var responseHeaders = map[string]string{
 	"Logd-Bookmark": "page", "Logd-Clean-Offset": "clean_offset", "Logd-Done": "done", "Logd-Next": "from", "Logd-Topic-Id": "topic_id",
 	"Logd-Append-Time": "", "Logd-Attempt": "", "Logd-Cluster": "", "Logd-Deleted-Before": "", "Logd-Duplicate": "", "Logd-Ignored": "",
 	"Logd-Last-Tag": "", "Logd-Lease-Ms": "", "Logd-Node": "", "Logd-Offset": "", "Logd-Omitted": "", "Logd-Order": "", "Logd-Partition": "",
-	"Logd-Partitions": "", "Logd-Receipt": "", "Logd-Skipped": "", "Logd-Token-Expires": "",
+	"Logd-Partitions": "", "Logd-Receipt": "", "Logd-Skipped": "", "Logd-Standby": "", "Logd-Token-Expires": "",
 }
 
 // headerUse says which headers a route reads, besides those of all routes.
