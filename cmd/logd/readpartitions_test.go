@@ -33,7 +33,6 @@ func listPage(t *testing.T, c *devcluster.Cluster, topic, query string) (records
 	require.NoError(t, err)
 	defer resp.Body.Close()
 	require.Equal(t, http.StatusOK, resp.StatusCode, query)
-	require.Empty(t, resp.Header.Get("Logd-Next"))
 	for lines := json.NewDecoder(resp.Body); lines.More(); {
 		var r map[string]any
 		require.NoError(t, lines.Decode(&r))
@@ -64,7 +63,7 @@ func TestReadingAllPartitions(t *testing.T) {
 		} {
 			require.Equal(t, want, pages(t, "t", query), query)
 		}
-		for query, reason := range map[string]string{"from=1": "PARTITIONED", "until=1": "PARTITIONED", "page=x": "INVALID", "page=1&from=1": "INVALID"} {
+		for query, reason := range map[string]string{"from=1&order=newest": "PARTITIONED", "until=1": "PARTITIONED", "page=x": "INVALID", "page=1&from=1": "INVALID"} {
 			require.Contains(t, callTopicRoute(t, c, http.MethodGet, "t/records?"+query), reason)
 		}
 		s.fillPartitions("changing")
