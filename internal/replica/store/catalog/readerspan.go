@@ -18,6 +18,26 @@ type Point struct {
 	Time *int64
 	// Last, if set, means so many records before the end of each partition.
 	Last *uint64
+
+	place *record.Place // if set, the point is that record; see withPlace
+}
+
+// withPlace turns a bookmark like 2:120 into the end of the range where reading begins. Unlike a reader's own bookmark, it serves
+// both directions: the record is the first of a forward reader, and the one before which a backward reader begins.
+func (q Query) withPlace() Query {
+	place, ok := record.ParsePlace(q.Bookmark)
+	if !ok {
+		return q
+	}
+	q.Bookmark = ""
+	q.Offset = 0
+	q.Clean = nil
+	if q.Backward {
+		q.Until = &Point{place: &place}
+	} else {
+		q.From = Point{place: &place}
+	}
+	return q
 }
 
 // bound is a Point that no longer depends on the moment. It is small enough for a bookmark: in each partition, it lies last
@@ -160,10 +180,10 @@ func (r *Reader) findPositions(topics []Topic) error {
 		}
 		s.end = &end
 	}
-	if err := s.from.findPosition(r.c, topics, s.end); err != nil || s.until == nil || s.until.point == nil {
+	if err := s.from.findPosition(r, topics, s.end); err != nil || s.until == nil || s.until.point == nil {
 		return err
 	}
-	if err := s.until.findPosition(r.c, topics, s.end); err != nil {
+	if err := s.until.findPosition(r, topics, s.end); err != nil {
 		return err
 	}
 	s.until.position = min(s.until.position, *s.end)
@@ -240,15 +260,21 @@ func (s *boundSearch) countBack(c *Catalog, topics []Topic, records uint64) (map
 }
 
 // findPosition turns the point into a bound. end is as in readerSpan.
-func (s *boundSearch) findPosition(c *Catalog, topics []Topic, end *record.Position) error {
+func (s *boundSearch) findPosition(r *Reader, topics []Topic, end *record.Position) error {
 	switch {
 	case s.point == nil:
+	case s.point.place != nil:
+		position, err := r.positionOf(topics, *s.point.place)
+		if err != nil {
+			return fmt.Errorf("partition %d: %w", s.point.place.Partition, err)
+		}
+		s.position = position
 	case s.point.Last != nil:
 		s.bound = bound{position: *end, last: *s.point.Last}
 	case s.point.Time != nil:
 		// The search may take several calls. A partition that it has finished may get records meanwhile, which lie after this end.
 		s.logEnd = cmp.Or(s.logEnd, new(topics[0].Position))
-		err := findInEach(s.positions, topics, func(t Topic) (record.Position, error) { return c.Records.positionAt(t, *s.point.Time) })
+		err := findInEach(s.positions, topics, func(t Topic) (record.Position, error) { return r.c.Records.positionAt(t, *s.point.Time) })
 		if err != nil {
 			return err
 		}
@@ -259,6 +285,26 @@ func (s *boundSearch) findPosition(c *Catalog, topics []Topic, end *record.Posit
 	}
 	s.point = nil
 	return nil
+}
+
+// positionOf returns the position of the record at a place. A partition's next offset lies right after its newest record. Only a
+// backward reader may name a deleted record, since a forward one would skip it silently.
+func (r *Reader) positionOf(topics []Topic, place record.Place) (record.Position, error) {
+	i := slices.IndexFunc(topics, func(t Topic) bool { return partitionOf(t.Name) == place.Partition })
+	if i < 0 {
+		why := fmt.Sprintf("the topic has no partition %d; its highest is %d", place.Partition, partitionOf(topics[len(topics)-1].Name))
+		return 0, &record.InvalidError{Field: "bookmark", Why: why}
+	}
+	t := topics[i]
+	if err := r.checkOffset(t, place.Offset); err != nil || place.Offset == t.Next {
+		return t.PositionAfter, err
+	}
+	readable, err := r.c.Records.ReadableFrom(t, place.Offset)
+	if err != nil || readable > place.Offset {
+		return t.Floor, err
+	}
+	position, _, err := r.c.Records.Locate(t, place.Offset)
+	return position, err
 }
 
 // positionAt returns the position of the first record of t that was appended at or after a time, or else the log's end.
