@@ -161,7 +161,8 @@ type Cursor struct {
 	LagMs uint64 `protobuf:"varint,5,opt,name=lag_ms,json=lagMs,proto3" json:"lag_ms,omitempty"`
 	// An exclusive stream owns the cursor.
 	Owned bool `protobuf:"varint,6,opt,name=owned,proto3" json:"owned,omitempty"`
-	// If not 0, the figures are the sums of so many partitions.
+	// If not 0, the figures are the sums of so many partitions. For a Kafka group, these include the partitions without
+	// a commit, which count from their lowest offsets.
 	Partitions uint32 `protobuf:"varint,7,opt,name=partitions,proto3" json:"partitions,omitempty"`
 	// How many further records are open or wait behind an open one. Transactions.List names the transaction.
 	Held uint64 `protobuf:"varint,8,opt,name=held,proto3" json:"held,omitempty"`
@@ -368,10 +369,11 @@ type RewindCursorRequest struct {
 	// The next record to read, before or after the cursor. An offset outside the topic's
 	// [lowest, next] gets OUT_OF_RANGE.
 	Offset uint64 `protobuf:"varint,3,opt,name=offset,proto3" json:"offset,omitempty"`
-	// It replaces offset for the bare name of a topic with several partitions, and is refused for
-	// any other name. It means each partition's first record from this append time on, in Unix
+	// It replaces offset. It means each partition's first record from this append time on, in Unix
 	// nanoseconds, or else its end.
-	Time          *int64 `protobuf:"varint,4,opt,name=time,proto3,oneof" json:"time,omitempty"`
+	Time *int64 `protobuf:"varint,4,opt,name=time,proto3,oneof" json:"time,omitempty"`
+	// The offsets of a preview from Jobs.GetOffsets, one for each partition. They replace offset and time.
+	Offsets       []uint64 `protobuf:"varint,5,rep,packed,name=offsets,proto3" json:"offsets,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -432,6 +434,13 @@ func (x *RewindCursorRequest) GetTime() int64 {
 		return *x.Time
 	}
 	return 0
+}
+
+func (x *RewindCursorRequest) GetOffsets() []uint64 {
+	if x != nil {
+		return x.Offsets
+	}
+	return nil
 }
 
 type DeleteCursorRequest struct {
@@ -891,9 +900,11 @@ type Queue struct {
 	// first. Then first_open and first_tracked_letter are unset.
 	Partitions uint32 `protobuf:"varint,14,opt,name=partitions,proto3" json:"partitions,omitempty"`
 	// As in Cursor. No worker can get these jobs yet.
-	Held          uint64 `protobuf:"varint,15,opt,name=held,proto3" json:"held,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Held uint64 `protobuf:"varint,15,opt,name=held,proto3" json:"held,omitempty"`
+	// The paused partitions of a sum, while its others deliver. Once all are paused, settings.paused says so instead.
+	PausedPartitions []uint32 `protobuf:"varint,16,rep,packed,name=paused_partitions,json=pausedPartitions,proto3" json:"paused_partitions,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Queue) Reset() {
@@ -1029,6 +1040,13 @@ func (x *Queue) GetHeld() uint64 {
 		return x.Held
 	}
 	return 0
+}
+
+func (x *Queue) GetPausedPartitions() []uint32 {
+	if x != nil {
+		return x.PausedPartitions
+	}
+	return nil
 }
 
 // JobCounts has a number for each JobState.
@@ -1761,12 +1779,13 @@ const file_log_v1_consumers_proto_rawDesc = "" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x16\n" +
 	"\x06cursor\x18\x02 \x01(\tR\x06cursor\x12\x12\n" +
 	"\x04done\x18\x03 \x01(\tR\x04done\"\x10\n" +
-	"\x0eCommitResponse\"}\n" +
+	"\x0eCommitResponse\"\x97\x01\n" +
 	"\x13RewindCursorRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x16\n" +
 	"\x06cursor\x18\x02 \x01(\tR\x06cursor\x12\x16\n" +
 	"\x06offset\x18\x03 \x01(\x04R\x06offset\x12\x17\n" +
-	"\x04time\x18\x04 \x01(\x03H\x00R\x04time\x88\x01\x01B\a\n" +
+	"\x04time\x18\x04 \x01(\x03H\x00R\x04time\x88\x01\x01\x12\x18\n" +
+	"\aoffsets\x18\x05 \x03(\x04R\aoffsetsB\a\n" +
 	"\x05_time\"C\n" +
 	"\x13DeleteCursorRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x16\n" +
@@ -1824,7 +1843,7 @@ const file_log_v1_consumers_proto_rawDesc = "" +
 	"_cron_zoneB\t\n" +
 	"\a_uniqueB\x0f\n" +
 	"\r_skip_overlapB\r\n" +
-	"\v_rate_burst\"\xd9\x03\n" +
+	"\v_rate_burst\"\x86\x04\n" +
 	"\x05Queue\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x121\n" +
@@ -1844,7 +1863,8 @@ const file_log_v1_consumers_proto_rawDesc = "" +
 	"\n" +
 	"partitions\x18\x0e \x01(\rR\n" +
 	"partitions\x12\x12\n" +
-	"\x04held\x18\x0f \x01(\x04R\x04heldB\x17\n" +
+	"\x04held\x18\x0f \x01(\x04R\x04held\x12+\n" +
+	"\x11paused_partitions\x18\x10 \x03(\rR\x10pausedPartitionsB\x17\n" +
 	"\x15_first_tracked_letter\"\x9f\x01\n" +
 	"\tJobCounts\x12\x14\n" +
 	"\x05ready\x18\x01 \x01(\x04R\x05ready\x12\x1c\n" +
