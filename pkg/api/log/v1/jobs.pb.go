@@ -1101,13 +1101,14 @@ func (x *ListJobsResponse) GetMore() bool {
 
 type FindJobsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// These five are as in ListJobsRequest.
+	// All but key are as in ListJobsRequest.
 	Topic         string   `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	Queue         string   `protobuf:"bytes,2,opt,name=queue,proto3" json:"queue,omitempty"`
 	State         JobState `protobuf:"varint,3,opt,name=state,proto3,enum=log.v1.JobState" json:"state,omitempty"`
 	Offset        uint64   `protobuf:"varint,4,opt,name=offset,proto3" json:"offset,omitempty"`
 	Limit         uint32   `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`
 	Key           []byte   `protobuf:"bytes,6,opt,name=key,proto3" json:"key,omitempty"`
+	FromPartition *uint32  `protobuf:"varint,7,opt,name=from_partition,json=fromPartition,proto3,oneof" json:"from_partition,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1184,13 +1185,22 @@ func (x *FindJobsRequest) GetKey() []byte {
 	return nil
 }
 
+func (x *FindJobsRequest) GetFromPartition() uint32 {
+	if x != nil && x.FromPartition != nil {
+		return *x.FromPartition
+	}
+	return 0
+}
+
 type FindJobsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Jobs  []*Job                 `protobuf:"bytes,1,rep,name=jobs,proto3" json:"jobs,omitempty"`
 	// Further jobs may follow. The page can be empty even so.
 	More bool `protobuf:"varint,2,opt,name=more,proto3" json:"more,omitempty"`
 	// With more: the offset for the next page.
-	Next          uint64 `protobuf:"varint,3,opt,name=next,proto3" json:"next,omitempty"`
+	Next uint64 `protobuf:"varint,3,opt,name=next,proto3" json:"next,omitempty"`
+	// With more: the from_partition for the next page.
+	NextPartition uint32 `protobuf:"varint,4,opt,name=next_partition,json=nextPartition,proto3" json:"next_partition,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1242,6 +1252,13 @@ func (x *FindJobsResponse) GetMore() bool {
 func (x *FindJobsResponse) GetNext() uint64 {
 	if x != nil {
 		return x.Next
+	}
+	return 0
+}
+
+func (x *FindJobsResponse) GetNextPartition() uint32 {
+	if x != nil {
+		return x.NextPartition
 	}
 	return 0
 }
@@ -1496,7 +1513,9 @@ type PurgeQueueRequest struct {
 	// Unset: the topic's next offset.
 	Before *uint64 `protobuf:"varint,3,opt,name=before,proto3,oneof" json:"before,omitempty"`
 	// It replaces before, as time replaces offset in RewindCursorRequest.
-	Time          *int64 `protobuf:"varint,4,opt,name=time,proto3,oneof" json:"time,omitempty"`
+	Time *int64 `protobuf:"varint,4,opt,name=time,proto3,oneof" json:"time,omitempty"`
+	// The offsets of a preview from GetOffsets, one for each partition. They replace before and time.
+	Offsets       []uint64 `protobuf:"varint,5,rep,packed,name=offsets,proto3" json:"offsets,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1559,6 +1578,13 @@ func (x *PurgeQueueRequest) GetTime() int64 {
 	return 0
 }
 
+func (x *PurgeQueueRequest) GetOffsets() []uint64 {
+	if x != nil {
+		return x.Offsets
+	}
+	return nil
+}
+
 type ChangeJobsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// How many jobs the call has changed. It ignores jobs in other states. If a proxy has retried a
@@ -1612,7 +1638,9 @@ type RewindQueueRequest struct {
 	// Unset: the lowest. An offset outside the topic's [lowest, next] gets OUT_OF_RANGE.
 	Offset *uint64 `protobuf:"varint,3,opt,name=offset,proto3,oneof" json:"offset,omitempty"`
 	// As in RewindCursorRequest.
-	Time          *int64 `protobuf:"varint,4,opt,name=time,proto3,oneof" json:"time,omitempty"`
+	Time *int64 `protobuf:"varint,4,opt,name=time,proto3,oneof" json:"time,omitempty"`
+	// As in RewindCursorRequest.
+	Offsets       []uint64 `protobuf:"varint,5,rep,packed,name=offsets,proto3" json:"offsets,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1673,6 +1701,13 @@ func (x *RewindQueueRequest) GetTime() int64 {
 		return *x.Time
 	}
 	return 0
+}
+
+func (x *RewindQueueRequest) GetOffsets() []uint64 {
+	if x != nil {
+		return x.Offsets
+	}
+	return nil
 }
 
 var File_log_v1_jobs_proto protoreflect.FileDescriptor
@@ -1766,18 +1801,21 @@ const file_log_v1_jobs_proto_rawDesc = "" +
 	"\x0f_from_partition\"G\n" +
 	"\x10ListJobsResponse\x12\x1f\n" +
 	"\x04jobs\x18\x01 \x03(\v2\v.log.v1.JobR\x04jobs\x12\x12\n" +
-	"\x04more\x18\x02 \x01(\bR\x04more\"\xa5\x01\n" +
+	"\x04more\x18\x02 \x01(\bR\x04more\"\xe4\x01\n" +
 	"\x0fFindJobsRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12&\n" +
 	"\x05state\x18\x03 \x01(\x0e2\x10.log.v1.JobStateR\x05state\x12\x16\n" +
 	"\x06offset\x18\x04 \x01(\x04R\x06offset\x12\x14\n" +
 	"\x05limit\x18\x05 \x01(\rR\x05limit\x12\x10\n" +
-	"\x03key\x18\x06 \x01(\fR\x03key\"[\n" +
+	"\x03key\x18\x06 \x01(\fR\x03key\x12*\n" +
+	"\x0efrom_partition\x18\a \x01(\rH\x00R\rfromPartition\x88\x01\x01B\x11\n" +
+	"\x0f_from_partition\"\x82\x01\n" +
 	"\x10FindJobsResponse\x12\x1f\n" +
 	"\x04jobs\x18\x01 \x03(\v2\v.log.v1.JobR\x04jobs\x12\x12\n" +
 	"\x04more\x18\x02 \x01(\bR\x04more\x12\x12\n" +
-	"\x04next\x18\x03 \x01(\x04R\x04next\"\x8d\x01\n" +
+	"\x04next\x18\x03 \x01(\x04R\x04next\x12%\n" +
+	"\x0enext_partition\x18\x04 \x01(\rR\rnextPartition\"\x8d\x01\n" +
 	"\x0fMoveJobsRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x18\n" +
@@ -1793,21 +1831,23 @@ const file_log_v1_jobs_proto_rawDesc = "" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x18\n" +
 	"\aoffsets\x18\x03 \x03(\x04R\aoffsets\x12\x19\n" +
-	"\ball_dead\x18\x04 \x01(\bR\aallDead\"\x89\x01\n" +
+	"\ball_dead\x18\x04 \x01(\bR\aallDead\"\xa3\x01\n" +
 	"\x11PurgeQueueRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x1b\n" +
 	"\x06before\x18\x03 \x01(\x04H\x00R\x06before\x88\x01\x01\x12\x17\n" +
-	"\x04time\x18\x04 \x01(\x03H\x01R\x04time\x88\x01\x01B\t\n" +
+	"\x04time\x18\x04 \x01(\x03H\x01R\x04time\x88\x01\x01\x12\x18\n" +
+	"\aoffsets\x18\x05 \x03(\x04R\aoffsetsB\t\n" +
 	"\a_beforeB\a\n" +
 	"\x05_time\"*\n" +
 	"\x12ChangeJobsResponse\x12\x14\n" +
-	"\x05count\x18\x01 \x01(\x04R\x05count\"\x8a\x01\n" +
+	"\x05count\x18\x01 \x01(\x04R\x05count\"\xa4\x01\n" +
 	"\x12RewindQueueRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\tR\x05queue\x12\x1b\n" +
 	"\x06offset\x18\x03 \x01(\x04H\x00R\x06offset\x88\x01\x01\x12\x17\n" +
-	"\x04time\x18\x04 \x01(\x03H\x01R\x04time\x88\x01\x01B\t\n" +
+	"\x04time\x18\x04 \x01(\x03H\x01R\x04time\x88\x01\x01\x12\x18\n" +
+	"\aoffsets\x18\x05 \x03(\x04R\aoffsetsB\t\n" +
 	"\a_offsetB\a\n" +
 	"\x05_time*\xc3\x01\n" +
 	"\bJobState\x12\x19\n" +
@@ -1950,6 +1990,7 @@ func file_log_v1_jobs_proto_init() {
 	file_log_v1_jobs_proto_msgTypes[6].OneofWrappers = []any{}
 	file_log_v1_jobs_proto_msgTypes[8].OneofWrappers = []any{}
 	file_log_v1_jobs_proto_msgTypes[10].OneofWrappers = []any{}
+	file_log_v1_jobs_proto_msgTypes[12].OneofWrappers = []any{}
 	file_log_v1_jobs_proto_msgTypes[14].OneofWrappers = []any{
 		(*MoveJobsRequest_At)(nil),
 		(*MoveJobsRequest_DelayMs)(nil),

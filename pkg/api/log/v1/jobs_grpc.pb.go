@@ -78,7 +78,7 @@ type JobsClient interface {
 	// but their receipts are stale.
 	Rewind(ctx context.Context, in *RewindQueueRequest, opts ...grpc.CallOption) (*Queue, error)
 	// GetOffsets is Topics.GetOffsets as queues see the topic: lowest and at_time allow for pinned
-	// jobs. Use it to find the offset for Purge or Rewind. The leader responds. It needs the
+	// jobs. It also previews a trim, a purge or a rewind. The leader responds. It needs the
 	// permission of Topics.GetOffsets or of Topics.SetTopic.
 	GetOffsets(ctx context.Context, in *TopicOffsetsRequest, opts ...grpc.CallOption) (*TopicOffsetsResponse, error)
 }
@@ -262,7 +262,7 @@ type JobsServer interface {
 	// but their receipts are stale.
 	Rewind(context.Context, *RewindQueueRequest) (*Queue, error)
 	// GetOffsets is Topics.GetOffsets as queues see the topic: lowest and at_time allow for pinned
-	// jobs. Use it to find the offset for Purge or Rewind. The leader responds. It needs the
+	// jobs. It also previews a trim, a purge or a rewind. The leader responds. It needs the
 	// permission of Topics.GetOffsets or of Topics.SetTopic.
 	GetOffsets(context.Context, *TopicOffsetsRequest) (*TopicOffsetsResponse, error)
 	mustEmbedUnimplementedJobsServer()
