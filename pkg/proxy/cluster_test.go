@@ -1,6 +1,7 @@
 package proxy_test
 
 import (
+	"fmt"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/tlstest"
 	"github.com/logd-io/logd/internal/wire/lineage"
 	"github.com/logd-io/logd/internal/wire/protocol"
@@ -47,12 +49,19 @@ func TestARestartMovesAProxyOnlyToAClusterThatContinuesItsOwn(t *testing.T) {
 
 // A sidecar without a data_dir would serve any cluster after a restart.
 func TestLivenessFailsOnlyForAClusterThatContinuesOurs(t *testing.T) {
-	n, r, _ := startAndDial(t)
-	r.awaitReadiness(t, true, "")
 	for another, want := range map[string]int{lineage.Successor(uuid): http.StatusServiceUnavailable, lineage.Successor(""): http.StatusOK} {
-		n.updateView(func() { n.cluster, n.protocol = another, protocol.Current })
-		r.awaitReadiness(t, false, another)
-		code, _ := get(t, r.AdminAddr(), "/healthz")
-		require.Equal(t, want, code)
+		// Each case has its own proxy. That has two connections to the node, which learn of a change one after the other.
+		t.Run(http.StatusText(want), func(t *testing.T) {
+			n, r, _ := startAndDial(t)
+			r.awaitReadiness(t, true, "")
+			n.updateView(func() { n.cluster, n.protocol = another, protocol.Current })
+			r.awaitReadiness(t, false, another)
+			testutil.Eventually(t, bound, func() error {
+				if code, body := get(t, r.AdminAddr(), "/healthz"); code != want {
+					return fmt.Errorf("/healthz: %d %s", code, body)
+				}
+				return nil
+			})
+		})
 	}
 }
