@@ -14,6 +14,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/leader/dispatch"
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/manifest"
+	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/wire/record"
 )
@@ -282,7 +283,7 @@ func TestACompressedOutputFinishesItsInput(t *testing.T) {
 		c.create("out", record.TopicConfig{Compression: record.Zstd})
 		c.fill("in", 10)
 		cursor := record.Consumer{Topic: "in", Name: "c"}
-		step, err := r.Consumers().Next(t.Context(), dispatch.Caller{}, cursor, "", 0)
+		step, err := r.Consumers().Next(t.Context(), dispatch.Caller{}, dispatch.CursorAsk{CursorScope: catalog.CursorScope{Consumer: cursor}})
 		require.NoError(t, err)
 		output := keyedPart("out", "a", strings.Repeat("v", entry.MinCompressedBytes), nil)
 		output.Done = new(step.Done)

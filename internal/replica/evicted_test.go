@@ -90,7 +90,7 @@ func (e *evictedRig) receive(name record.Consumer, want record.Offset) []string 
 }
 
 func (e *evictedRig) next(name record.Consumer, done string) (dispatch.Step, error) {
-	return e.r.Consumers().Next(context.Background(), dispatch.Caller{}, name, done, 0)
+	return e.r.Consumers().Next(context.Background(), dispatch.Caller{}, dispatch.CursorAsk{CursorScope: catalog.CursorScope{Consumer: name}, Done: done})
 }
 
 func TestAHangingBucketDelaysNothingLocal(t *testing.T) {
@@ -122,11 +122,11 @@ func TestAHangingBucketDelaysNothingLocal(t *testing.T) {
 		e.create(tail, 600)
 		step, err := e.next(tail, "")
 		require.NoError(t, err)
-		require.NoError(t, e.r.Consumers().Commit(t.Context(), tail, step.Done.Token()))
+		require.NoError(t, e.r.Consumers().Commit(t.Context(), catalog.CursorScope{Consumer: tail}, step.Done.Token()))
 		e.w.write(e.cluster, 1, "a")
 		step, err = e.next(tail, step.Done.Token())
 		require.NoError(t, err)
-		require.Equal(t, e.w["a"][600], string(step.Record))
+		require.Equal(t, e.w["a"][600], string(step.Records[0].Data))
 
 		verdicts, _, err := e.r.Consumers().Ack(t.Context(), queue, dispatch.Ack{Receipts: leased})
 		require.NoError(t, err)
@@ -169,9 +169,9 @@ func TestASlowBucketServesConsumers(t *testing.T) {
 		e.restart(3 * time.Second)
 		step, err := e.next(cursor, "")
 		require.NoError(t, err)
-		require.Equal(t, e.w["b"][0], string(step.Record))
+		require.Equal(t, e.w["b"][0], string(step.Records[0].Data))
 		e.restart(3 * time.Second)
-		require.NoError(t, e.r.Consumers().Commit(t.Context(), cursor, step.Done.Token()))
+		require.NoError(t, e.r.Consumers().Commit(t.Context(), catalog.CursorScope{Consumer: cursor}, step.Done.Token()))
 	})
 }
 

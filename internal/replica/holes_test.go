@@ -94,9 +94,9 @@ func (s *sparseTopic) stateOf(name record.Consumer) (*machine.Consumer, catalog.
 func (s *sparseTopic) next(done string, offsets ...record.Offset) string {
 	s.t.Helper()
 	for _, offset := range offsets {
-		step, err := s.consumers().Next(s.t.Context(), dispatch.Caller{}, s.cursor, done, 0)
+		step, err := s.consumers().Next(s.t.Context(), dispatch.Caller{}, dispatch.CursorAsk{CursorScope: catalog.CursorScope{Consumer: s.cursor}, Done: done})
 		require.NoError(s.t, err)
-		require.Equal(s.t, []any{true, offset + 1, uint64(0)}, []any{step.Found, step.Done.Offset, step.Skipped})
+		require.Equal(s.t, []any{true, offset + 1, uint64(0)}, []any{len(step.Records) > 0, step.Done.Offset, step.Skipped})
 		done = step.Done.Token()
 	}
 	return done
@@ -127,22 +127,22 @@ func TestACursorMissesNoTombstoneSilently(t *testing.T) {
 		s.put("a a b c a -a")
 		done := s.next("", 0)
 		s.compact()
-		require.NoError(t, s.consumers().Commit(t.Context(), s.cursor, done), "its record is gone")
+		require.NoError(t, s.consumers().Commit(t.Context(), catalog.CursorScope{Consumer: s.cursor}, done), "its record is gone")
 		done = s.next(done, 2)
 		s.expire()
 		s.restartLeader()
-		_, err := s.consumers().Next(t.Context(), dispatch.Caller{}, s.cursor, done, 0)
-		require.Equal(t, &dispatch.MissedError{Offset: 3}, err)
+		_, err := s.consumers().Next(t.Context(), dispatch.Caller{}, dispatch.CursorAsk{CursorScope: catalog.CursorScope{Consumer: s.cursor}, Done: done})
+		require.Equal(t, &catalog.TombstonesMissedError{Offset: 3}, err)
 
 		s.change(s.cursor, dispatch.Change{Op: entry.Rewind})
 		done = s.next("", 2)
 		s.restartLeader()
-		require.NoError(t, s.consumers().Commit(t.Context(), s.cursor, s.next(done, 3)))
+		require.NoError(t, s.consumers().Commit(t.Context(), catalog.CursorScope{Consumer: s.cursor}, s.next(done, 3)))
 		_, lag := s.stateOf(s.cursor)
 		require.Zero(t, lag, "only a hole remains")
-		step, err := s.consumers().Next(t.Context(), dispatch.Caller{}, s.cursor, "", 0)
+		step, err := s.consumers().Next(t.Context(), dispatch.Caller{}, dispatch.CursorAsk{CursorScope: catalog.CursorScope{Consumer: s.cursor}})
 		require.NoError(t, err)
-		require.False(t, step.Found)
+		require.Empty(t, step.Records)
 		s.put("-b")
 		s.next(step.Done.Token(), 6)
 

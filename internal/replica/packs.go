@@ -23,11 +23,6 @@ func (r *Replica) Packer() *packer.Packer {
 	return nil
 }
 
-func (r *Replica) haveMembersSwapped(ctx context.Context) bool {
-	p := r.Packer()
-	return p != nil && p.HaveMembersSwapped(ctx)
-}
-
 func (r *Replica) openPacks() (err error) {
 	r.topics.Packs, err = pack.Open(r.reserve.PackFS(), r.cfg.Dir)
 	if err != nil {

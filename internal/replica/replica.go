@@ -121,7 +121,6 @@ func Open(cfg Config) (_ *Replica, err error) {
 	r.openClock()
 	r.consumers = dispatch.New(dispatchRaft{r}, r.topics)
 	r.consumers.Clock = r.clock
-	r.consumers.HaveMembersSwapped = r.haveMembersSwapped
 	r.submitter = r.newSubmitter()
 	r.groups = coordinator.New(dispatchRaft{r}.Refusal, r.logger.With("node", cfg.ID), cfg.Registerer)
 	r.SetTopicLimits(cfg.TopicLimits)

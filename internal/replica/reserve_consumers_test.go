@@ -13,6 +13,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/leader/dispatch"
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/machine"
+	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/wire/record"
 )
@@ -41,11 +42,11 @@ func TestConsumersGoOnWhileDisksAreLow(t *testing.T) {
 
 		cursor := record.Consumer{Topic: record.DefaultTopic, Name: "billing"}
 		next := func(done string) string {
-			step, err := consumers.Next(ctx, dispatch.Caller{}, cursor, done, 0)
+			step, err := consumers.Next(ctx, dispatch.Caller{}, dispatch.CursorAsk{CursorScope: catalog.CursorScope{Consumer: cursor}, Done: done})
 			require.NoError(t, err)
 			return step.Done.Token()
 		}
-		require.NoError(t, consumers.Commit(ctx, cursor, next("")))
+		require.NoError(t, consumers.Commit(ctx, catalog.CursorScope{Consumer: cursor}, next("")))
 		next(next(""))
 
 		queue := record.Consumer{Topic: record.DefaultTopic, Name: "mail", Queue: true}

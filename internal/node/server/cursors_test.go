@@ -26,6 +26,11 @@ func billing(done string) *logv1.TopicConsumeRequest {
 	return &logv1.TopicConsumeRequest{Topic: "orders", Cursor: "billing", Done: done}
 }
 
+func ofPartition(req *logv1.TopicConsumeRequest) *logv1.TopicConsumeRequest {
+	req.Topic += ":0"
+	return req
+}
+
 var billingMoved = apierr.CursorMoved{Topic: "orders", Cursor: "billing"}
 
 func (r *topicRig) commit(done string) callResult[*logv1.CommitResponse] {
@@ -62,7 +67,8 @@ func TestCursorLifecycle(t *testing.T) {
 	}
 	r.commit(done).ok(t)
 	require.EqualValues(t, 2, r.cursor().Next)
-	require.True(t, proto.Equal(&logv1.ConsumeResponse{Done: done}, call(r.alice.Consume(r.ctx, billing(""))).ok(t)))
+	require.True(t, proto.Equal(&logv1.ConsumeResponse{Done: done}, call(r.alice.Consume(r.ctx, billing(done))).ok(t)))
+	require.Nil(t, call(r.alice.Consume(r.ctx, billing(""))).ok(t).Record)
 
 	ahead := call(record.ParseToken("", done)).ok(t)
 	ahead.Offset++
@@ -87,12 +93,22 @@ func TestInvalidCursorFieldsAreRefused(t *testing.T) {
 		{Cursor: "c", Offset: 1}: "offset", {Cursor: "c", TopicId: 1}: "topic_id", {Cursor: "c", Done: "x"}: "done",
 		{Cursor: "c", WaitMs: math.MaxUint32}: "wait_ms",
 		{Cursor: "a b"}:                       "cursor", {Done: "x"}: "cursor", {WaitMs: 1}: "cursor", {Exclusive: true}: "cursor",
-		{Cursor: "c", TakeOver: true}: "exclusive", {TakeOverAfterMs: 1000}: "exclusive", {Cursor: "c", Exclusive: true, TakeOverAfterMs: 999}: "take_over_after_ms",
+		{MaxRecords: 1}: "cursor", {TakeOverAfterMs: 1000}: "exclusive", {Cursor: "c", Exclusive: true, TakeOverAfterMs: 999}: "take_over_after_ms",
 	} {
 		req.Topic = "default"
 		requireField(t, field, call(r.alice.Consume(r.ctx, req)).err)
 		requireField(t, field, call(call(r.alice.ConsumeStream(r.ctx, req)).ok(t).Recv()).err)
 	}
+	for req, field := range map[*logv1.TopicConsumeRequest]string{
+		{Topic: "default:0", TakeOver: true}:                                "exclusive",
+		{Topic: "default", MaxRecords: 2}:                                   "max_records",
+		{Topic: "default:0", AllPartitions: &logv1.TopicRange{}}:            "all_partitions",
+		{Topic: "default", AllPartitions: &logv1.TopicRange{Bookmark: "x"}}: "all_partitions",
+	} {
+		req.Cursor = "c"
+		requireField(t, field, call(call(r.alice.ConsumeStream(r.ctx, req)).ok(t).Recv()).err)
+	}
+	requireField(t, "take_over", call(r.alice.Consume(r.ctx, &logv1.TopicConsumeRequest{Topic: "default", Cursor: "c", TakeOver: true})).err)
 	req := &logv1.TopicConsumeRequest{Topic: "default", Cursor: "c", Exclusive: true, Linearizable: true}
 	requireField(t, "exclusive", call(r.alice.Consume(r.ctx, req)).err)
 	requireField(t, "linearizable", call(call(r.alice.ConsumeStream(r.ctx, req)).ok(t).Recv()).err)
@@ -128,7 +144,7 @@ func TestAStreamTakesOverWhenTheHoldBeforeItEnds(t *testing.T) {
 func TestAStreamIssuesTheTokensOfSingleReads(t *testing.T) {
 	r := startTopics(t, onlyOrders)
 	r.fill("orders", "a")
-	stream := call(r.alice.ConsumeStream(r.ctx, billing(""))).ok(t)
+	stream := call(r.alice.ConsumeStream(r.ctx, ofPartition(billing("")))).ok(t)
 	hold := call(r.proxy().HoldCursor(r.ctx, &nodev1.HoldCursorRequest{Topic: "orders", Cursor: "billing"})).ok(t)
 	held := call(hold.Recv()).ok(t)
 	require.True(t, held.RecordChecks)
@@ -136,7 +152,7 @@ func TestAStreamIssuesTheTokensOfSingleReads(t *testing.T) {
 	r.fill("orders", "c")
 	for range 3 {
 		done := call(stream.Recv()).ok(t).Done
-		require.Equal(t, call(r.alice.Consume(r.ctx, billing(""))).ok(t).Done, done)
+		require.Equal(t, call(r.alice.Consume(r.ctx, ofPartition(billing("")))).ok(t).Done, done)
 		require.NotEqual(t, held.Epoch, call(record.ParseToken("", done)).ok(t).Epoch)
 		r.commit(done).ok(t)
 	}
@@ -180,7 +196,9 @@ func TestACursorReportsRecordsDeletedByRetention(t *testing.T) {
 		next, skipped = resp.Record.Offset+1, skipped+resp.Skipped
 	}
 	require.Positive(t, skipped)
-	late := call(r.alice.ConsumeStream(r.ctx, billing(""))).ok(t)
+	successor := billing("")
+	successor.TakeOver = true
+	late := call(r.alice.ConsumeStream(r.ctx, successor)).ok(t)
 	for _, resp := range []*logv1.ConsumeResponse{call(late.Recv()).ok(t), call(r.alice.Consume(r.ctx, billing(""))).ok(t)} {
 		require.Equal(t, resp.Record.Offset, resp.Skipped)
 	}

@@ -40,7 +40,6 @@ func TestACursorAtTheEndMissesNoRecordOfANewPartition(t *testing.T) {
 	call(r.root.TrimTopic(r.ctx, &logv1.TrimTopicRequest{Topic: "orders:2", Before: 2})).ok(t)
 	got = call(r.alice.Consume(r.ctx, billing(got.Done))).ok(t)
 	require.EqualValues(t, 2, got.Skipped)
-	require.EqualValues(t, 2, got.GetPartition())
 	require.Zero(t, call(r.alice.Consume(r.ctx, billing(got.Done))).ok(t).Skipped)
 
 	call(r.root.DeleteTopic(r.ctx, &logv1.DeleteTopicRequest{Topic: "orders"})).ok(t)

@@ -14,6 +14,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/leader/dispatch"
 	"github.com/logd-io/logd/internal/replica/offline"
 	"github.com/logd-io/logd/internal/replica/state/entry"
+	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/replica/store/datadir"
 	"github.com/logd-io/logd/internal/testutil/memfs"
 	"github.com/logd-io/logd/internal/wire/record"
@@ -76,7 +77,7 @@ func (s *server) useEverything(mayWait bool) (earlier map[uint64]topicContents) 
 	_, err := s.Consumers().Change(ctx, dispatch.Caller{}, cursor, dispatch.Change{Op: entry.Rewind})
 	require.NoError(s.t, err)
 	s.mixedLoad(3)
-	require.Error(s.t, s.Consumers().Commit(ctx, cursor, stale))
+	require.Error(s.t, s.Consumers().Commit(ctx, catalog.CursorScope{Consumer: cursor}, stale))
 	earlier = s.contents()
 	s.cannotPack.Set(true)
 	require.NoError(s.t, s.TrimTopic(ctx, "default", 0, 3))

@@ -17,6 +17,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/consensus/repair"
 	"github.com/logd-io/logd/internal/replica/leader/dispatch"
 	"github.com/logd-io/logd/internal/replica/state/manifest"
+	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/replica/store/datadir"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/faultfs"
@@ -151,9 +152,9 @@ func (s *server) erase(topic string, offset record.Offset) {
 
 // advance moves a cursor by one record, and returns the token.
 func (s *server) advance(name record.Consumer) string {
-	step, err := s.Consumers().Next(s.t.Context(), dispatch.Caller{}, name, "", 0)
+	step, err := s.Consumers().Next(s.t.Context(), dispatch.Caller{}, dispatch.CursorAsk{CursorScope: catalog.CursorScope{Consumer: name}})
 	require.NoError(s.t, err)
-	require.NoError(s.t, s.Consumers().Commit(s.t.Context(), name, step.Done.Token()))
+	require.NoError(s.t, s.Consumers().Commit(s.t.Context(), catalog.CursorScope{Consumer: name}, step.Done.Token()))
 	return step.Done.Token()
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/leader/dispatch"
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/machine"
+	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
@@ -152,12 +153,12 @@ func (c *simClient) succeeded(n *simNode, err error) bool {
 // next is one round of a cursor's loop.
 func (c *simClient) next(ctx context.Context, n *simNode) {
 	since := c.o.confirmations()
-	s, err := n.r.Consumers().Next(ctx, dispatch.Caller{}, c.consumer, c.done, time.Duration(c.rng.IntN(2))*time.Second)
-	if missed, ok := errors.AsType[*dispatch.MissedError](err); ok {
+	s, err := n.r.Consumers().Next(ctx, dispatch.Caller{}, dispatch.CursorAsk{CursorScope: catalog.CursorScope{Consumer: c.consumer}, Done: c.done, Wait: time.Duration(c.rng.IntN(2)) * time.Second})
+	if missed, ok := errors.AsType[*catalog.TombstonesMissedError](err); ok {
 		c.o.count(func(c *counts) { c.StoppedCursors++ })
 		_, _ = n.r.Consumers().Change(ctx, dispatch.Caller{}, c.consumer, dispatch.Change{Op: entry.Rewind, Offset: &missed.Offset})
 	}
-	if c.succeeded(n, err) && s.Found && c.o.checkDelivery(n, c.id, s.Done, s.Record, since) {
+	if c.succeeded(n, err) && len(s.Records) > 0 && c.o.checkDelivery(n, c.id, s.Done, s.Records[0].Data, since) {
 		c.handle(s.Done)
 	}
 }
@@ -196,21 +197,22 @@ func (c *simClient) handle(done record.Mark) bool {
 		switch {
 		case c.oneIn(2): // a later call commits it
 		case c.oneIn(2):
-			c.output(ctx, n, done)
-		case c.succeeded(n, n.r.Consumers().Commit(ctx, c.consumer, c.done)):
+			c.output(ctx, n, done, done)
+		case c.succeeded(n, n.r.Consumers().Commit(ctx, catalog.CursorScope{Consumer: c.consumer}, c.done)):
 			c.o.checkConfirmation(n, done)
 		}
 	})
 	return true
 }
 
-// output finishes an input with a record for each of two topics. The second topic may refuse it.
-func (c *simClient) output(ctx context.Context, n *simNode, done record.Mark) {
+// output finishes an input with a record for each of two topics. The second topic may refuse it. done is
+// the token as a mark of its own partition.
+func (c *simClient) output(ctx context.Context, n *simNode, token, done record.Mark) {
 	c.o.mu.Lock()
 	text := fmt.Sprintf("output %x/%d", c.o.inputOf(done).epoch, done.Offset)
 	c.o.mu.Unlock()
 	b := replica.Batch{Count: 2, Timestamp: time.Now().UnixNano(), Parts: []record.Part{
-		{Topic: record.DefaultTopic, Count: 1, Records: framed(text), Done: new(done)},
+		{Topic: record.DefaultTopic, Count: 1, Records: framed(text), Done: new(token)},
 		{Topic: simName(c.rng), Count: 1, Records: framed(text + "'"), Joined: true},
 	}}
 	p, err := n.r.Submit(b)

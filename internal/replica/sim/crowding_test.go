@@ -11,6 +11,7 @@ import (
 	"github.com/logd-io/logd/internal/replica"
 	"github.com/logd-io/logd/internal/replica/leader/dispatch"
 	"github.com/logd-io/logd/internal/replica/state/jobs"
+	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -63,14 +64,14 @@ func (c *simClient) caller() dispatch.Caller { return dispatch.Caller{IsReader: 
 // appendLetter redrives as a client of v0.5.0 does: it appends the next dead letter to the topic, with the token of its cursor.
 func (c *simClient) appendLetter(ctx context.Context, n *simNode) {
 	since := c.o.confirmations()
-	s, err := n.r.Consumers().Next(ctx, c.caller(), c.consumer, c.done, 0)
+	s, err := n.r.Consumers().Next(ctx, c.caller(), dispatch.CursorAsk{CursorScope: catalog.CursorScope{Consumer: c.consumer}, Done: c.done})
 	c.done = ""
-	if err != nil || !s.Found || !c.o.checkDelivery(n, c.id, s.Done, s.Record, since) {
+	if err != nil || len(s.Records) == 0 || !c.o.checkDelivery(n, c.id, s.Done, s.Records[0].Data, since) {
 		return
 	}
 	c.o.noteReported(c.o.consumed.handled, s.Done)
 	c.o.noteHurriedByLetter(s.Done)
-	again := record.AppendHeader(slices.Clone(s.Record), record.HeaderOnlyQueue, simJobs+"/"+simPlain.Name)
+	again := record.AppendHeader(slices.Clone(s.Records[0].Data), record.HeaderOnlyQueue, simJobs+"/"+simPlain.Name)
 	part := record.Part{Topic: simJobs, Count: 1, Records: record.AppendToBatch(nil, again), Done: new(s.Done)}
 	c.pauseRandomly(300 * time.Millisecond)
 	c.atLeader(func(c *simClient, ctx context.Context, n *simNode) {

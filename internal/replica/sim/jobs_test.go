@@ -220,7 +220,7 @@ func (c *simClient) ack(ctx context.Context, n *simNode, receipt record.Mark) {
 	default:
 		c.o.noteReported(c.o.consumed.handled, receipt)
 		if c.oneIn(3) {
-			c.output(ctx, n, receipt)
+			c.output(ctx, n, receipt, receipt)
 		} else {
 			c.finish(ctx, n, receipt)
 		}

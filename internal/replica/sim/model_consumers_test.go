@@ -3,6 +3,7 @@ package sim
 import (
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 
 	"github.com/logd-io/logd/internal/replica/state/entry"
@@ -151,13 +152,40 @@ func (m *simModel) judgeMark(mark *record.Mark) (machine.Verdict, []record.Offse
 		return machine.NotDelivered, nil
 	case earlier == nil:
 		return machine.AlreadyDone, nil
+	case m.judgeOthers(mark) != machine.Accepted:
+		return m.judgeOthers(mark), nil
 	}
 	return machine.Accepted, earlier
 }
 
+// judgeOthers returns the refusal of a mark by any of its other partitions.
+func (m *simModel) judgeOthers(mark *record.Mark) machine.Verdict {
+	for other := range mark.OtherMarks() {
+		if v, _ := m.judgeMark(&other); v == machine.Moved || v == machine.NotDelivered {
+			return v
+		}
+	}
+	return machine.Accepted
+}
+
+// hasFinishedFirst reports whether a mark is that of a batch whose first record is finished.
+func (m *simModel) hasFinishedFirst(mark *record.Mark) bool {
+	return slices.ContainsFunc(append(slices.Collect(mark.OtherMarks()), *mark), func(part record.Mark) bool {
+		return part.Span > 0 && m.consumers[part.Consumer].isFinished(part.Offset-record.Offset(part.Span))
+	})
+}
+
 // mark applies a mark and returns its verdict. output is the part that carries the mark, if any.
 func (m *simModel) mark(mark *record.Mark, output *record.Part) machine.Verdict {
+	if v := m.judgeOthers(mark); v != machine.Accepted {
+		return v
+	}
 	verdict, offsets := m.judgeMark(mark)
+	if verdict == machine.Accepted || verdict == machine.AlreadyDone {
+		for other := range mark.OtherMarks() {
+			m.mark(&other, output)
+		}
+	}
 	c := m.consumers[mark.Consumer]
 	for _, offset := range offsets {
 		c.top = max(c.top, offset+1)
@@ -210,7 +238,9 @@ func (m *simModel) compareConsumers(actual *machine.Machine) (rule string, _ err
 			return "consumers", fmt.Errorf("%s exists", got.Consumer)
 		}
 		if c.epoch == 0 {
-			if m.epochs[epochIn(c.name.Topic, got.Epoch)] != nil {
+			first := actual.Consumer(record.Consumer{Topic: record.BaseTopic(got.Topic), Name: got.Name})
+			isInherited := !got.Queue && first != nil && first.Topic != got.Topic && first.Epoch == got.Epoch
+			if m.epochs[epochIn(c.name.Topic, got.Epoch)] != nil && !isInherited {
 				return ruleNoSkips, fmt.Errorf("older tokens can move %s", c.name)
 			}
 			c.epoch, m.epochs[epochIn(c.name.Topic, got.Epoch)] = got.Epoch, c

@@ -208,7 +208,7 @@ func (m *simModel) judge(h *entry.Batch, from int) (out []machine.PartOutcome) {
 		}
 		out = append(out, m.accepted(&group[i], offsets))
 	}
-	if done := group[0].Done; done != nil && done.Span > 0 && m.consumers[done.Consumer].isFinished(done.Offset-record.Offset(done.Span)) {
+	if done := group[0].Done; done != nil && m.hasFinishedFirst(done) {
 		return refusal(machine.Moved, 0, 0)
 	}
 	return out

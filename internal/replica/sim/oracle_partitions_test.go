@@ -260,9 +260,7 @@ func (o *oracle) checkKeyOrder(n *simNode, token record.Mark, cursors []*simCons
 		for _, offset := range c.topic.byKey[keyOf(delivered.text)] {
 			older := simInput{c, offset}
 			isPassed := c.isFinished(offset) || o.consumed.handled[older] || o.isGone(older)
-			// Within a window, the tombstones of one key come in any order.
-			areTombstones := delivered.isTombstone && c.topic.records[offset].isTombstone
-			if delivered.isIndexed && c.topic.records[offset].position < delivered.position && !isPassed && !areTombstones {
+			if delivered.isIndexed && c.topic.records[offset].position < delivered.position && !isPassed {
 				o.violateLocked(ruleKeyOrder, "%s delivers %s before %s, which has the same key and is older: %+v and %+v",
 					n.id, in, older, *delivered, c.topic.records[offset])
 			}

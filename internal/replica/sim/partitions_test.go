@@ -13,6 +13,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/leader/dispatch"
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/manifest"
+	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
@@ -66,7 +67,9 @@ func (w *world) startPartitionClients() {
 		w.spawn(func(rng *rand.Rand) { newWriter(w, rng, 10+number).run() })
 		w.spawn(func(rng *rand.Rand) { newKafkaClient(w, rng, 20+number).run() })
 		w.spawn(func(rng *rand.Rand) { w.follow(rng, name) })
-		w.startClient(record.Consumer{Topic: name, Name: "whole"}, 500*time.Millisecond, (*simClient).nextOfAll)
+		for range 2 {
+			w.startClient(record.Consumer{Topic: name, Name: "whole"}, time.Second, (*simClient).nextOfAll)
+		}
 	}
 	w.spawn(w.readPartitions)
 	w.spawn(w.loseNewestValues)
@@ -306,21 +309,62 @@ func (p *simWriter) growUnderLoad(ctx context.Context, n *simNode, name string, 
 	}
 }
 
-// nextOfAll reads a few records with a cursor on a whole topic. Each call commits the record of the call before it.
+// nextOfAll reads a few batches with a cursor on a whole topic. It finishes each by an output, a Commit or its next call.
 func (c *simClient) nextOfAll(ctx context.Context, n *simNode) {
+	scope := catalog.CursorScope{Consumer: c.consumer, IsWhole: true}
 	for range 8 {
 		cursors := c.o.wholeCursor(c.consumer)
 		since := c.o.confirmations()
-		s, err := n.r.Consumers().NextOfAll(ctx, dispatch.Caller{}, c.consumer, c.done, 0)
-		if missed, ok := errors.AsType[*dispatch.MissedError](err); ok {
+		ask := dispatch.CursorAsk{CursorScope: scope, Done: c.done, MaxRecords: c.rng.IntN(6), Patience: time.Second}
+		s, err := n.r.Consumers().Next(ctx, dispatch.Caller{}, ask)
+		if missed, ok := errors.AsType[*catalog.TombstonesMissedError](err); ok {
 			c.o.count(func(c *counts) { c.StoppedCursors++ })
-			_, _ = n.r.Consumers().Change(ctx, dispatch.Caller{}, s.Done.Consumer, dispatch.Change{Op: entry.Rewind, Offset: &missed.Offset})
+			name := record.Consumer{Topic: record.RowName(scope.Topic, missed.Partition), Name: scope.Name}
+			_, _ = n.r.Consumers().Change(ctx, dispatch.Caller{}, name, dispatch.Change{Op: entry.Rewind, Offset: &missed.Offset})
 		}
-		if !c.succeeded(n, err) || !s.Found || !c.o.checkDelivery(n, c.id, s.Done, s.Record, since) {
+		if !c.succeeded(n, err) || len(s.Records) == 0 {
 			return
 		}
-		c.o.checkKeyOrder(n, s.Done, cursors)
-		c.o.noteReported(c.o.consumed.handled, s.Done)
+		var last record.Mark
+		for i, done := range marksOf(ctx, n, scope, &s) {
+			if !c.o.checkDelivery(n, c.id, done, s.Records[i].Data, since) {
+				return
+			}
+			c.o.checkKeyOrder(n, done, cursors)
+			c.o.noteReported(c.o.consumed.handled, done)
+			last = done
+		}
+		if last.Offset == 0 {
+			return
+		}
 		c.done = s.Done.Token()
+		switch c.rng.IntN(4) {
+		case 0:
+			c.output(ctx, n, s.Done, last)
+		case 1:
+			if c.succeeded(n, n.r.Consumers().Commit(ctx, scope, c.done)) {
+				c.o.checkConfirmation(n, last)
+			}
+		}
 	}
+}
+
+// marksOf returns a token of its own partition for each record of a step, or none if the cursor has been moved meanwhile.
+func marksOf(ctx context.Context, n *simNode, scope catalog.CursorScope, s *dispatch.Step) (marks []record.Mark) {
+	if !s.Done.Whole.IsSet { // all records are of the token's partition
+		epoch := s.Done.Epoch ^ record.CheckOf(s.Records[len(s.Records)-1].Appended)
+		for _, rec := range s.Records {
+			marks = append(marks, record.Mark{Consumer: s.Done.Consumer, Epoch: epoch ^ record.CheckOf(rec.Appended), Offset: rec.Offset + 1})
+		}
+		return marks
+	}
+	cursor, err := n.r.Topics().Consumers.CursorIn(ctx, scope)
+	if err != nil || !cursor.IsComplete() || !record.IsSameConsumer(cursor.Epoch, s.Done.Epoch) {
+		return nil
+	}
+	for _, rec := range s.Records {
+		p := cursor.Partition(rec.Partition).State
+		marks = append(marks, record.Mark{Consumer: p.Consumer, Epoch: p.Epoch ^ record.CheckOf(rec.Appended), Offset: rec.Offset + 1})
+	}
+	return marks
 }

@@ -108,8 +108,15 @@ type Mark struct {
 	Term    uint64 // the number of the lease; leaders in format 2 used their Raft term
 	// Span is set in the token of a cursor's batch: its first record lies so many offsets below Offset.
 	Span uint64
+	// Whole is set in a topic token, with which a cursor's reader finishes the earlier records of all partitions.
+	Whole Whole
 
 	// These fields are not encoded in tokens.
+
+	// The leader replaces Whole with these two, if the topic has several partitions. Through is its position, and then not 0.
+	Through Position
+	Others  Others
+
 	Action Action
 	Due    uint32 // Retry: the unix second of the next attempt; 0: at once
 	JobChange
@@ -149,26 +156,33 @@ func (m *Mark) IsPartlyDone(next Offset) bool {
 }
 
 // MaxToken is at least the length of the longest token.
-const MaxToken = 2*MaxStoredName + 64
+const MaxToken = 2*MaxStoredName + 96
 
 // AppendToken appends the token of m. It needs no quoting in URLs, JSON or shells. Numbers have the base 36:
 //
 //	topic~cursor~epoch~offset~c
 //	topic~cursor~epoch~offset~first~b
+//	topic~cursor~epoch~offset~position~reader~t
+//	topic~cursor~epoch~offset~position~reader~first partition~offset after the first~t
 //	topic~queue~epoch~offset~attempt~term~q
 //
 // The last letter shows that the token has not been truncated.
 func (m *Mark) AppendToken(b []byte) []byte {
 	b = append(append(append(b, m.Topic...), '~'), m.Name...)
-	numbers := []uint64{m.Epoch, uint64(m.Offset), uint64(m.Attempt), m.Term}
+	numbers := append(make([]uint64, 0, maxTokenNumbers), m.Epoch, uint64(m.Offset))
 	kind := m.Kind()[0]
-	switch {
+	switch w := &m.Whole; {
 	case m.Queue:
+		numbers = append(numbers, uint64(m.Attempt), m.Term)
+	case w.IsSet:
+		numbers = append(numbers, uint64(w.Position), uint64(w.Reader))
+		if w.AfterFirst > 0 {
+			numbers = append(numbers, uint64(w.FirstPartition), uint64(w.AfterFirst))
+		}
+		kind = 't'
 	case m.Span > 0:
-		numbers = append(numbers[:2], uint64(m.Offset)-m.Span)
+		numbers = append(numbers, uint64(m.Offset)-m.Span)
 		kind = 'b'
-	default:
-		numbers = numbers[:2]
 	}
 	for _, n := range numbers {
 		b = strconv.AppendUint(append(b, '~'), n, 36)
@@ -176,22 +190,29 @@ func (m *Mark) AppendToken(b []byte) []byte {
 	return append(b, '~', kind)
 }
 
+const maxTokenNumbers = 6
+
 // Token returns what AppendToken appends.
 func (m *Mark) Token() string { return string(m.AppendToken(make([]byte, 0, 96))) }
 
 // ParseToken returns the mark of a token, with the action Done. An *InvalidError names the request's field.
 func ParseToken(field, token string) (Mark, error) {
-	if f := strings.SplitN(token, "~", 8); len(token) <= MaxToken && len(f) >= 5 && len(f) <= 7 {
-		var n [4]uint64
+	const besideNumbers = 3 // two names and the letter
+	if f := strings.SplitN(token, "~", maxTokenNumbers+besideNumbers); len(token) <= MaxToken && len(f) > besideNumbers {
+		var n [maxTokenNumbers]uint64
 		for i, digits := range f[2 : len(f)-1] {
 			n[i], _ = strconv.ParseUint(digits, 36, 64) // a malformed number fails the comparison with m.Token below
 		}
-		m := Mark{Consumer: Consumer{f[0], f[1], len(f) == 7}, Epoch: n[0], Offset: Offset(n[1])}
-		if m.Queue {
+		m := Mark{Consumer: Consumer{Topic: f[0], Name: f[1]}, Epoch: n[0], Offset: Offset(n[1])}
+		switch f[len(f)-1] {
+		case "q":
+			m.Queue = true
 			m.Attempt = uint8(n[2])
 			m.Term = n[3]
-		} else if len(f) == 6 && n[2] < n[1] {
-			m.Span = n[1] - n[2]
+		case "b":
+			m.Span = n[1] - min(n[1], n[2])
+		case "t":
+			m.Whole = Whole{IsSet: true, Position: Position(n[2]), Reader: uint32(n[3]), FirstPartition: uint16(n[4] % MaxPartitions), AfterFirst: Offset(n[5])}
 		}
 		if m.Check() == nil && m.Token() == token {
 			return m, nil

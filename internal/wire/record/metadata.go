@@ -38,6 +38,12 @@ const (
 	// MetadataSizeLimit is the largest response to a Receive for which a proxy has memory, in bytes. The leader refuses
 	// with ResourceExhausted instead of leasing more.
 	MetadataSizeLimit = "logd-size-limit"
+	// MetadataReader is the id under which a proxy's Consume takes a cursor's turn, unless its token has one. All retries of a
+	// call share it. A proxy that omits it cannot parse topic tokens.
+	MetadataReader = "logd-reader"
+	// MetadataBatchStart, in a proxy's Consume, offers to read the batch from a follower. If the leader accepts, it responds with no
+	// record. Its trailer then has two values under this name: the bookmark and the min_index for that read.
+	MetadataBatchStart = "logd-batch-start"
 
 	// MetadataPushback is gRPC's name for the milliseconds after which a refused client may
 	// try again.

@@ -22,19 +22,22 @@ type ReadRequest interface {
 	GetExclusive() bool
 	GetTakeOver() bool
 	GetTakeOverAfterMs() uint32
+	GetMaxRecords() uint32
+	GetTopic() string
 }
 
 // CheckCursorFields returns an *InvalidError if req has a field that is not allowed with a cursor, without a cursor, or
 // in its kind of call. stream is true if req is for ConsumeStream.
 func CheckCursorFields(req ReadRequest, stream bool) error {
+	_, namesPartition := ResolveTopic(req.GetTopic())
 	switch after := time.Duration(req.GetTakeOverAfterMs()) * time.Millisecond; {
-	case (req.GetTakeOver() || after != 0) && !req.GetExclusive():
-		return &InvalidError{"exclusive", "must be set with take_over and take_over_after_ms"}
+	case (req.GetTakeOver() || after != 0) && !req.GetExclusive() && (namesPartition || req.GetCursor() == ""):
+		return &InvalidError{"exclusive", "must be set with take_over and take_over_after_ms, except for a cursor on a topic's bare name"}
 	case after != 0 && after < MinTakeOverAfter:
 		return &InvalidError{"take_over_after_ms", fmt.Sprintf("must be at least %s, not %s", MinTakeOverAfter, after)}
 	case req.GetCursor() == "":
-		if req.GetDone() != "" || req.GetWaitMs() != 0 || req.GetExclusive() {
-			return &InvalidError{"cursor", "done, wait_ms and exclusive need a cursor"}
+		if req.GetDone() != "" || req.GetWaitMs() != 0 || req.GetExclusive() || req.GetMaxRecords() != 0 {
+			return &InvalidError{"cursor", "done, wait_ms, max_records and exclusive need a cursor"}
 		}
 	case req.GetOffset() != 0:
 		return &InvalidError{"offset", "must be 0 with a cursor, which stores its own offset; use RewindCursor to move it"}
@@ -44,6 +47,10 @@ func CheckCursorFields(req ReadRequest, stream bool) error {
 		return &InvalidError{"clean_offset", "must be unset with a cursor, which stores its own"}
 	case stream && req.GetWaitMs() != 0:
 		return &InvalidError{"wait_ms", "is for a single read, not for a stream"}
+	case stream && req.GetMaxRecords() != 0:
+		return &InvalidError{"max_records", "is for a single read; a stream takes with_batches"}
+	case !stream && req.GetTakeOver():
+		return &InvalidError{"take_over", "is for a stream; a single read takes take_over_after_ms"}
 	case !stream && req.GetExclusive():
 		return &InvalidError{"exclusive", "is for a stream, not for a single read"}
 	}

@@ -131,6 +131,7 @@ func (s *Service) sumAt(all []*machine.Consumer, topic string, now time.Time) (s
 			sum.Consumer = &paused
 		}
 		sum.Owned = sum.Owned || state.Owned
+		sum.Standbys += state.Standbys
 		sum.InFlight += state.InFlight
 		sum.Waiting += state.Waiting
 		sum.lag.Records += state.lag.Records

@@ -3,10 +3,12 @@ package consumers
 import (
 	"cmp"
 	"context"
-	"errors"
+	"math"
+	"strconv"
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/logd-io/logd/internal/node/authz"
@@ -14,12 +16,11 @@ import (
 	"github.com/logd-io/logd/internal/replica/leader/dispatch"
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
-	"github.com/logd-io/logd/internal/wire/largerecord"
+	"github.com/logd-io/logd/internal/wire/cursorstream"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/internal/wire/protocol"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
-	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
@@ -44,95 +45,46 @@ func (s *Service) ConsumeCursor(ctx context.Context, req *logv1.TopicConsumeRequ
 	if err != nil {
 		return nil, err
 	}
+	ask := dispatch.CursorAsk{
+		CursorScope: call.CursorScopeOf(req.GetTopic(), req.GetCursor()), Done: req.GetDone(),
+		MaxRecords: int(min(req.GetMaxRecords(), math.MaxInt32)), Patience: call.Millis(req.GetTakeOverAfterMs()),
+	}
+	if by.Identity.Role == tlsconf.RoleProxy {
+		if !req.GetWithHoles() { // its client would take a tombstone for an empty value
+			return nil, protocol.TooOld("this proxy")
+		}
+		ids := metadata.ValueFromIncomingContext(ctx, record.MetadataReader)
+		for _, id := range ids {
+			reader, _ := strconv.ParseUint(id, 10, 32) // 0 gets a random id
+			ask.Reader = uint32(reader)
+		}
+		ask.NeedsPlainTokens = ids == nil
+		ask.MayDelegate = metadata.ValueFromIncomingContext(ctx, record.MetadataBatchStart) != nil
+	}
 	return s.longPoll(ctx, by, req.GetWaitMs(), func(ctx context.Context, wait time.Duration) (pollResult, error) {
-		step, isWhole, err := s.nextStep(ctx, by, req, wait)
-		_, partition, _ := record.SplitPartition(step.Done.Topic)
-		if missed, ok := errors.AsType[*dispatch.MissedError](err); ok {
-			topic := name.askedTopic
-			if isWhole {
-				topic = record.PartitionName(topic, partition)
-			}
-			return pollResult{}, apierr.TombstonesMissed{Topic: topic, Offset: uint64(missed.Offset)}
-		}
-		if revived, ok := errors.AsType[*catalog.RevivedKeyError](err); ok {
-			return pollResult{}, apierr.Partitioned{Topic: revived.Topic, Partitions: uint32(revived.Partitions), Why: revived.Error()}
-		}
-		if errors.Is(err, catalog.ErrNotIndexed) { // the check for revived keys needs the index
-			return pollResult{}, apierr.NotRead{Why: call.ExplainLookup(name.askedTopic, err)}
-		}
+		ask.Wait = wait
+		step, err := s.Replica.Consumers().Next(ctx, dispatchCaller(by, name), ask)
 		if err != nil {
-			return pollResult{}, err
+			return pollResult{}, call.RefuseCursorRead(s.Catalog, name.askedTopic, err)
 		}
-		if record.IsTombstone(step.Record) && by.Identity.Role == tlsconf.RoleProxy && !req.GetWithHoles() {
-			return pollResult{}, protocol.TooOld("this proxy") // its client would take the tombstone for an empty value
+		if step.IsDelegated {
+			start := metadata.MD{record.MetadataBatchStart: {step.Done.Token(), strconv.FormatUint(step.Index, 10)}}
+			return pollResult{position: step.LogEnd}, grpc.SetTrailer(ctx, start)
 		}
-		if err := largerecord.Check(largeLimit(ctx), step.Done.Topic, step.Done.Offset-1, len(step.Record)); err != nil {
-			return pollResult{}, err
+		response, size, err := call.EncodeCursorBatch(ctx, req, &step.CursorBatch)
+		if err == nil && step.IsStandby {
+			response, err = proto.MarshalOptions{}.MarshalAppend(response, &logv1.ConsumeResponse{Standby: true})
 		}
-		step.Times.IsWanted = req.GetWithTimes()
-		response := cursorResponse(&step)
-		if isWhole && (step.Found || step.Skipped > 0) {
-			ofPartition := &logv1.ConsumeResponse{Partition: new(uint32(partition)), BatchEnd: uint64(step.BatchEnd)}
-			response, err = proto.MarshalOptions{}.MarshalAppend(response, ofPartition)
-		}
-		return pollResult{response, len(step.Record), step.Position}, err
+		return pollResult{response, size, step.LogEnd}, err
 	})
-}
-
-// nextStep returns a cursor's next record, and whether it was chosen among several partitions.
-func (s *Service) nextStep(ctx context.Context, by call.Caller, req *logv1.TopicConsumeRequest, wait time.Duration) (_ dispatch.Step, isWhole bool, _ error) {
-	name := cursorOf(req)
-	caller := dispatchCaller(by, name)
-	inOne, _ := by.ForPartition(name.askedTopic)
-	if inOne.CheckPartition() == nil && name.cursorOfToken(req.GetDone()) == name.Consumer {
-		deadline := time.Now().Add(wait)
-		untilGrown := ctx
-		if wait > 0 {
-			var release context.CancelFunc
-			untilGrown, release = inOne.UntilPartitioned(ctx)
-			defer release()
-		}
-		step, err := s.Replica.Consumers().Next(untilGrown, caller, name.Consumer, req.GetDone(), wait)
-		// The topic may have grown during the wait, or a new leader may only now have applied its growth.
-		if inOne.CheckPartition() == nil {
-			return step, false, err
-		}
-		wait = max(0, time.Until(deadline))
-	}
-	step, err := s.Replica.Consumers().NextOfAll(ctx, caller, name.Consumer, req.GetDone(), wait)
-	return step, true, err
-}
-
-// cursorOfToken returns the cursor to which a done token must belong. A bare name accepts that of any partition.
-func (t target) cursorOfToken(done string) record.Consumer {
-	if t.isBare() {
-		return dispatch.CursorOfToken(t.Consumer, done)
-	}
-	return t.Consumer
-}
-
-// cursorResponse returns a ConsumeResponse with any record and its done token. The token's offset is one past the
-// record's.
-func cursorResponse(step *dispatch.Step) []byte {
-	if !step.Found {
-		return record.AppendDone(nil, &step.Done, step.Skipped)
-	}
-	offset := step.Done.Offset - 1
-	b := make([]byte, 0, step.Times.ConsumeResponseSize(len(step.Record), offset)+len(step.Done.Topic)+len(step.Done.Name)+responseOverhead)
-	b = record.AppendDone(step.Times.AppendConsumeResponse(b, step.Record, offset), &step.Done, step.Skipped)
-	if step.BatchTokens {
-		b = record.AppendBatchTokens(b)
-	}
-	return b
 }
 
 // Commit moves a cursor forward, and returns when that is durable.
 func (s *Service) Commit(ctx context.Context, req *logv1.CommitRequest) (*logv1.CommitResponse, error) {
-	name := cursorOf(req)
-	if _, err := s.permitWhole(ctx, name); err != nil {
+	if _, err := s.permitWhole(ctx, cursorOf(req)); err != nil {
 		return nil, err
 	}
-	return &logv1.CommitResponse{}, s.Replica.Consumers().Commit(ctx, name.cursorOfToken(req.GetDone()), req.GetDone())
+	return &logv1.CommitResponse{}, s.Replica.Consumers().Commit(ctx, call.CursorScopeOf(req.GetTopic(), req.GetCursor()), req.GetDone())
 }
 
 // RewindCursor puts a cursor at an offset, or in all partitions at a time.
@@ -171,7 +123,7 @@ func (c consumerState) asCursor() *logv1.Cursor {
 	}
 	return &logv1.Cursor{
 		Topic: c.shownTopic, Name: c.Name, Next: uint64(next), Lag: c.lag.Records, LagMs: uint64(c.lag.Age.Milliseconds()), Owned: c.Owned,
-		Partitions: uint32(len(c.partitions)), Held: c.lag.Held,
+		Partitions: uint32(len(c.partitions)), Held: c.lag.Held, Standbys: uint32(c.Standbys),
 	}
 }
 
@@ -184,30 +136,39 @@ type ownershipRequest interface {
 	GetTakeOverAfterMs() uint32
 }
 
-// acquire blocks until the stream may deliver.
-func (s *Service) acquire(ctx context.Context, by call.Caller, req ownershipRequest) (*dispatch.Hold, error) {
+// acquire blocks until the stream may deliver. A stream that asks for all partitions is always exclusive.
+func (s *Service) acquire(ctx context.Context, by call.Caller, req ownershipRequest, asksForAll, readsAll bool) (*dispatch.Hold, error) {
 	d := s.Replica.Consumers()
 	name := cursorOf(req)
 	caller := dispatchCaller(by, name)
+	patience := dispatch.Forever
 	switch {
 	case req.GetTakeOver():
-		return d.TakeOver(ctx, caller, name.Consumer, req.GetDone(), 0)
+		patience = 0
 	case req.GetTakeOverAfterMs() != 0:
-		return d.TakeOver(ctx, caller, name.Consumer, req.GetDone(), call.Millis(req.GetTakeOverAfterMs()))
+		patience = call.Millis(req.GetTakeOverAfterMs())
+	case !req.GetExclusive() && !asksForAll:
+		return d.Hold(ctx, caller, name.Consumer, req.GetDone(), false)
 	}
-	return d.Hold(ctx, caller, name.Consumer, req.GetDone(), req.GetExclusive())
+	return d.TakeOver(ctx, caller, catalog.CursorScope{Consumer: name.Consumer, IsWhole: readsAll}, req.GetDone(), patience)
 }
 
 // withOwnership acquires a cursor and runs the callback as a reading stream (see call.Supervisor.ServeRead). When the
 // ownership ends, the callback's context is cancelled and the cursor is released at once, even if the callback is
 // stuck in a send.
-func (s *Service) withOwnership(stream grpc.ServerStream, req ownershipRequest, work func(context.Context, *call.Sender, *dispatch.Hold) error) error {
-	by, err := s.permitConsumer(stream.Context(), cursorOf(req), authz.Read, authz.Commit)
+func (s *Service) withOwnership(stream grpc.ServerStream, req ownershipRequest, asksForAll bool, work func(context.Context, *call.Sender, *dispatch.Hold) error) error {
+	permit := s.permitConsumer
+	// Before format 6, no token covers several partitions.
+	readsAll := asksForAll && cursorOf(req).isBare() && s.Catalog.Format() >= entry.Format6
+	if readsAll {
+		permit = s.permitWhole
+	}
+	by, err := permit(stream.Context(), cursorOf(req), authz.Read, authz.Commit)
 	if err != nil {
 		return err
 	}
 	return s.Streams.ServeRead(by.WrapStream(stream), func(ctx context.Context, snd *call.Sender) error {
-		ownership, err := s.acquire(ctx, by, req)
+		ownership, err := s.acquire(ctx, by, req, asksForAll, readsAll)
 		if err != nil {
 			return err
 		}
@@ -229,12 +190,17 @@ func (s *Service) HoldCursor(stream grpc.ServerStream) error {
 	if err := call.ReceiveRequest(stream, &req); err != nil {
 		return err
 	}
-	return s.withOwnership(stream, &req, func(ctx context.Context, snd *call.Sender, h *dispatch.Hold) error {
-		err := snd.Send(&nodev1.HoldCursorResponse{
+	return s.withOwnership(stream, &req, req.GetAllPartitions(), func(ctx context.Context, snd *call.Sender, h *dispatch.Hold) error {
+		start := &nodev1.HoldCursorResponse{
 			TopicId: h.Topic.ID, Epoch: h.At.Epoch, Offset: uint64(h.At.Offset), Skipped: h.Skipped, Position: uint64(h.Topic.Position),
 			RecordChecks: true, CleanOffset: uint64(h.Clean),
-		})
-		if err != nil {
+		}
+		if h.Cursor.IsWhole {
+			start.Partitions = uint32(len(h.Cursor.Partitions))
+			start.Bookmark = h.Start.Token()
+			start.Index = h.Cursor.Index
+		}
+		if err := snd.Send(start); err != nil {
 			return err
 		}
 		// The proxy reads the records elsewhere. Returning would release the cursor while it still delivers them.
@@ -245,10 +211,11 @@ func (s *Service) HoldCursor(stream grpc.ServerStream) error {
 
 // StreamCursor handles a Topics.ConsumeStream with a cursor.
 func (s *Service) StreamCursor(req *logv1.TopicConsumeRequest, stream grpc.ServerStream) error {
-	if err := cmp.Or(record.CheckCursorFields(req, true), record.CheckStreamRead(req.GetLinearizable())); err != nil {
+	readsAll, err := cursorstream.Check(req)
+	if err != nil {
 		return err
 	}
-	return s.withOwnership(stream, req, func(ctx context.Context, snd *call.Sender, h *dispatch.Hold) error {
+	return s.withOwnership(stream, req, readsAll, func(ctx context.Context, snd *call.Sender, h *dispatch.Hold) error {
 		return s.SendCursor(ctx, snd, h, req)
 	})
 }

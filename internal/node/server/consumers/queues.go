@@ -52,7 +52,7 @@ func (s *Service) Receive(ctx context.Context, in *call.Frame) (*call.Frame, err
 	}
 	return s.longPoll(ctx, by, req.GetWaitMs(), func(ctx context.Context, wait time.Duration) (pollResult, error) {
 		ask := dispatch.ReceiveRequest{Worker: req.GetWorker(), Process: req.GetProcess(), Max: int(min(req.GetMaxRecords(), math.MaxInt32)), Wait: wait}
-		ask.LargeLimit = largeLimit(ctx)
+		ask.LargeLimit = call.LargeLimit(ctx)
 		if limit := metadata.ValueFromIncomingContext(ctx, record.MetadataSizeLimit); len(limit) > 0 {
 			ask.SizeLimit, _ = strconv.Atoi(limit[0]) // anything else is no limit
 		}
@@ -303,7 +303,7 @@ func (s *Service) parseAck(ctx context.Context, in *call.Frame, c *ackCall) erro
 	c.Receipts = req.GetReceipts()
 	c.Worker = req.GetWorker()
 	c.Process = req.GetProcess()
-	c.LargeLimit = largeLimit(ctx)
+	c.LargeLimit = call.LargeLimit(ctx)
 	by, err := s.permitWhole(ctx, name)
 	if err != nil || req.GetNextRecords() == 0 {
 		return err

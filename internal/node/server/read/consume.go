@@ -150,6 +150,9 @@ func (s *Service) StreamTopic(req *logv1.TopicConsumeRequest, stream grpc.Server
 // SendCursor sends the records from a cursor's offset on, each with its done token, until ctx ends. If retention overtakes
 // the stream, it resumes at the lowest offset.
 func (s *Service) SendCursor(ctx context.Context, snd *call.Sender, h *dispatch.Hold, req *logv1.TopicConsumeRequest) (err error) {
+	if h.Cursor.IsWhole {
+		return s.sendWholeCursor(ctx, snd, h, req)
+	}
 	q := readCall{s: s, by: call.CallerOf(ctx), name: h.At.Topic, id: h.Topic.ID, topic: h.Topic, offset: h.At.Offset}
 	q.clean = record.CleanSince(new(uint64(h.Clean)))
 	q.withHoles = req.GetWithHoles()

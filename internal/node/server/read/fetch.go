@@ -71,6 +71,9 @@ func (s *Service) FetchTopic(ctx context.Context, req *nodev1.FetchRequest) (*ca
 	if err != nil {
 		return nil, err
 	}
+	if len(req.GetWholeRequest()) > 0 {
+		return s.fetchCursorBatch(ctx, f)
+	}
 	out, err := awaitForProxy(ctx, &f.readCall, func() (*call.Frame, error) { return s.fetchOnce(ctx, f) })
 	return out, f.translateError(err)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/logd-io/logd/internal/base/limits/membudget"
 	"github.com/logd-io/logd/internal/base/rpc/burst"
 	"github.com/logd-io/logd/internal/base/wait"
+	"github.com/logd-io/logd/internal/node/server/call"
 	"github.com/logd-io/logd/internal/node/server/progress"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/replica/store/pack"
@@ -33,14 +34,27 @@ const (
 	maxRestarts = 3
 )
 
+// pageReader is a catalog.Reader, or a catalog.CursorReader, whose bookmarks are tokens.
+type pageReader interface {
+	ReadWithFrames(maxBytes int, frames catalog.FrameLimit, buffer func(int) []byte) ([]catalog.PartitionBatch, error)
+	Changed() <-chan struct{}
+	Partitions() (firstID uint64, count int)
+	TopicID() uint64
+	LogEnd() record.Position
+	Bookmark() string
+	AppendBookmarkBefore(text []byte) []byte
+	AppendBookmarkAfter(text []byte, page []catalog.PartitionBatch, i int, offset record.Offset) []byte
+}
+
 // wholeStream sends the records of all partitions of a topic, as a catalog.Reader orders them.
 type wholeStream struct {
 	*readCall
+	cursor    *catalog.CursorScope // if set, only the query's bookmark counts
 	query     catalog.Query
 	heartbeat time.Duration // how long a proxy's stream may be silent; 0 for a client's
 	out       wholeWriter
 
-	reader      *catalog.Reader
+	reader      pageReader
 	idle        membudget.Reservation // for the reader's partitions
 	partitions  int                   // the count that the caller has been told; 0 before the first page
 	restarts    int                   // see maxRestarts
@@ -87,6 +101,11 @@ func (w *wholeStream) run(ctx context.Context) error {
 func (w *wholeStream) hasEnd() bool { return w.query.Until != nil }
 
 func (w *wholeStream) newReader() (err error) {
+	if w.cursor != nil {
+		w.out.cursor, err = w.s.openCursor(context.Background(), *w.cursor, w.query.Bookmark)
+		w.reader, w.out.reader = w.out.cursor, w.out.cursor
+		return err
+	}
 	w.reader, err = w.s.Catalog.Records.NewReader(w.query)
 	if err != nil {
 		return apierr.Invalid{Field: bookmarkField, Why: err.Error()}
@@ -302,6 +321,9 @@ func (w *wholeStream) catchUp(ctx context.Context, err error) error {
 
 // refusal translates the errors of a catalog.Reader.
 func (w *wholeStream) refusal(err error) error {
+	if w.cursor != nil {
+		err = call.RefuseCursorRead(w.s.Catalog, w.name, err)
+	}
 	if e, ok := errors.AsType[*catalog.RevivedKeyError](err); ok {
 		return apierr.Partitioned{Topic: e.Topic, Partitions: uint32(e.Partitions), Why: e.Error()}
 	}

@@ -69,6 +69,14 @@ func (s *Service) fetchWhole(stream grpc.ServerStream, f *fetchCall) error {
 	if err := checkWholeRequest(&req); err != nil {
 		return err
 	}
+	var cursor *catalog.CursorScope
+	if req.GetCursor() != "" {
+		scope, err := s.awaitCursor(stream.Context(), f, req.GetCursor())
+		if err != nil {
+			return err
+		}
+		cursor = &scope
+	}
 	q := &f.readCall
 	q.offset = record.Offset(req.GetOffset())
 	q.clean = record.CleanSince(req.CleanOffset)
@@ -78,7 +86,7 @@ func (s *Service) fetchWhole(stream grpc.ServerStream, f *fetchCall) error {
 		if _, err := s.Progress.AwaitPosition(ctx, record.Position(f.req.GetMinPosition()), progress.WaitOf(f.req.GetWaitMs())); err != nil {
 			return err
 		}
-		w := &wholeStream{readCall: q, query: s.wholeQuery(q, req.GetAllPartitions()), heartbeat: f.heartbeat()}
+		w := &wholeStream{readCall: q, cursor: cursor, query: s.wholeQuery(q, req.GetAllPartitions()), heartbeat: f.heartbeat()}
 		if f.req.GetBookmark() != "" {
 			w.query.Bookmark = f.req.GetBookmark()
 		}
@@ -93,8 +101,6 @@ func checkWholeRequest(req *logv1.TopicConsumeRequest) error {
 	_, namesPartition := record.ResolveTopic(req.GetTopic())
 	hasBoth := func(p *logv1.TopicPoint) bool { return p != nil && p.Time != nil && p.Last != nil }
 	switch {
-	case req.GetCursor() != "":
-		return apierr.Invalid{Field: "all_partitions", Why: "must be unset with a cursor; read the cursor with Consume, or with a stream for each partition"}
 	case namesPartition:
 		return apierr.Invalid{Field: "all_partitions", Why: "needs the topic's bare name; remove the partition from the name"}
 	case hasBoth(all.GetFrom()) || hasBoth(all.GetUntil()):

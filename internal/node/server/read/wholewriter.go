@@ -36,8 +36,11 @@ type wholeWriter struct {
 	snd           *call.Sender
 	call          *readCall
 	withBookmarks bool
-	reader        *catalog.Reader
+	reader        pageReader
 	isBackward    bool
+
+	cursor *catalog.CursorReader // the same reader, if it is one. Clients then get done tokens in place of bookmarks
+	done   []byte                // the encoded token of the record that is being added
 
 	gathered burst.Builder
 	// The last record that was added is at offset in page[batch]. page is nil if the reader's page has none yet.
@@ -85,6 +88,10 @@ func (o *wholeWriter) addBatch(ctx context.Context, page []catalog.PartitionBatc
 	if o.isJoining && (o.page[o.batch].Partition != b.Partition || !o.frames.isEmpty()) {
 		o.endResponse()
 	}
+	add := o.addRecord
+	if o.cursor != nil {
+		add = o.addCursorRecord
+	}
 	var held [][]byte // a batch can be cut only from its start
 	for offset, rest := b.First, b.Records; offset < end; offset++ {
 		rec, after, err := record.Cut(rest)
@@ -97,7 +104,7 @@ func (o *wholeWriter) addBatch(ctx context.Context, page []catalog.PartitionBatc
 		}
 		if o.isBackward {
 			held = append(held, rec)
-		} else if err := o.addRecord(ctx, page, i, offset, rec); err != nil {
+		} else if err := add(ctx, page, i, offset, rec); err != nil {
 			return err
 		}
 	}
@@ -111,7 +118,7 @@ func (o *wholeWriter) addBatch(ctx context.Context, page []catalog.PartitionBatc
 
 func (o *wholeWriter) addRecord(ctx context.Context, page []catalog.PartitionBatch, i int, offset record.Offset, rec []byte) error {
 	times := o.call.timesOf(page[i].Batch)
-	size := times.ConsumeResponseSize(len(rec), offset) + maxOwnFields
+	size := times.ConsumeResponseSize(len(rec), offset) + len(o.done) + maxOwnFields
 	hasRoom := o.gathered.HasRoomFor(size)
 	if o.call.withBatches {
 		hasRoom = o.gathered.HasRoomToJoin(size)
@@ -125,11 +132,13 @@ func (o *wholeWriter) addRecord(ctx context.Context, page []catalog.PartitionBat
 	o.batch = i
 	o.offset = offset
 	if o.call.withBatches {
-		o.gathered.Join(size, func(to []byte) []byte { return times.AppendBatchedRecord(to, rec, offset) })
+		o.gathered.Join(size, func(to []byte) []byte { return append(times.AppendBatchedRecord(to, rec, offset), o.done...) })
 		o.isJoining = true
 		return nil
 	}
-	o.gathered.Add(size, func(to []byte) []byte { return o.appendOwnFields(times.AppendConsumeResponse(to, rec, offset)) })
+	o.gathered.Add(size, func(to []byte) []byte {
+		return o.appendOwnFields(append(times.AppendConsumeResponse(to, rec, offset), o.done...))
+	})
 	return nil
 }
 
@@ -158,7 +167,7 @@ func (o *wholeWriter) addFrame(ctx context.Context, page []catalog.PartitionBatc
 // appendOwnFields completes the response of the last record.
 func (o *wholeWriter) appendOwnFields(to []byte) []byte {
 	to = appendNumber(to, responsePartition, uint64(o.page[o.batch].Partition))
-	if !o.withBookmarks {
+	if !o.withBookmarks || o.cursor != nil {
 		return to
 	}
 	o.markLastRecord()

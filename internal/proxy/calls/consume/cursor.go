@@ -6,23 +6,53 @@ import (
 
 	"google.golang.org/grpc/mem"
 
+	"github.com/logd-io/logd/internal/base/net/netlimit"
 	"github.com/logd-io/logd/internal/base/rpc/buffers"
 	"github.com/logd-io/logd/internal/base/rpc/burst"
+	"github.com/logd-io/logd/internal/wire/cursorstream"
 	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/internal/wire/recorderr"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
 // ownershipFor returns the ownership that the stream of req needs, or nil if req names no cursor.
-func (svc *Service) ownershipFor(req *logv1.TopicConsumeRequest) *ownership {
+func (svc *Service) ownershipFor(req *logv1.TopicConsumeRequest) (*ownership, error) {
 	if req.GetCursor() == "" {
-		return nil
+		return nil, nil
+	}
+	readsAll, err := cursorstream.Check(req)
+	if err != nil {
+		return nil, recorderr.ToAPI(err)
 	}
 	row, _ := record.ResolveTopic(req.GetTopic()) // tokens name partition 0 without its number
 	return &ownership{
 		relay: svc.relay, name: record.Consumer{Topic: row, Name: req.GetCursor()},
-		asked: req, grantChanged: make(chan struct{}, 1),
+		asked: req, readsAll: readsAll, grantChanged: make(chan struct{}, 1),
+	}, nil
+}
+
+// serveCursor is serve for a tail with a named cursor. A topic with one partition is read through a shared feed, until it grows.
+func (t *tail) serveCursor(ctx context.Context, cancel context.CancelCauseFunc, svc *Service, key hubKey) error {
+	own := t.ownership
+	if err := t.beginAtCursor(ctx, cancel, &key); err != nil {
+		return t.clientError(ctx, err)
 	}
+	if own.isExclusive() { // a standby may be waiting for this stream to end
+		defer netlimit.Watch(ctx)()
+	}
+	own.bookmark = own.start.GetBookmark()
+	if own.start.GetPartitions() <= 1 {
+		err := t.run(ctx, svc, key)
+		if own.bookmark == "" || apierr.ReasonOf(err) != apierr.ReasonPartitioned {
+			return err
+		}
+		// The node counts the skipped records again, since the client has yet to hear of them.
+		after := own.mark(t.cursor - record.Offset(t.skipped))
+		after.Whole.IsSet = true
+		own.bookmark = after.Token()
+	}
+	return t.relayWhole(ctx, svc, key, nil)
 }
 
 // beginAtCursor waits until the leader grants t's ownership, and moves t to the start offset in the leader's response. It sets

@@ -29,9 +29,14 @@ type cursorStream struct {
 }
 
 func (w *topicFixture) follow(topic string, exclusive bool) *cursorStream {
+	return w.followWith(&logv1.TopicConsumeRequest{Topic: topic, Exclusive: exclusive, TakeOver: exclusive})
+}
+
+func (w *topicFixture) followWith(req *logv1.TopicConsumeRequest) *cursorStream {
+	req.Cursor, req.Done = "c", "sent"
 	ctx, cancel := context.WithCancel(w.ctx)
-	s := &cursorStream{topicFixture: w, topic: topic, responses: make(chan *logv1.ConsumeResponse, 100), end: make(chan error, 1), leave: cancel}
-	stream, err := w.p.Topics.ConsumeStream(ctx, &logv1.TopicConsumeRequest{Topic: topic, Cursor: "c", Done: "sent", Exclusive: exclusive, TakeOver: exclusive})
+	s := &cursorStream{topicFixture: w, topic: req.Topic, responses: make(chan *logv1.ConsumeResponse, 100), end: make(chan error, 1), leave: cancel}
+	stream, err := w.p.Topics.ConsumeStream(ctx, req)
 	require.NoError(w.t, err)
 	go func() {
 		for {
@@ -80,11 +85,11 @@ func (s *cursorStream) expect(skipped uint64, offsets ...int) {
 	}
 }
 
-func TestCursorStreamContinuesWithoutALeader(t *testing.T) {
+func TestASharedCursorStreamContinuesWithoutALeader(t *testing.T) {
 	for _, topic := range []string{"t", "default"} {
 		withTopics(t, nil, func(t *testing.T, w *topicFixture) {
 			w.FillTopic(topic, 5)
-			plain, s := w.tail(topic, 5), w.follow(topic, false)
+			plain, s := w.tail(topic, 5), w.followWith(&logv1.TopicConsumeRequest{Topic: topic, WithHoles: true})
 			s.expect(0)
 			ownership := s.grant(w.a, 3, 2)
 			require.Equal(t, "sent", s.lastRequest.Done)

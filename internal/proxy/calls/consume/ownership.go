@@ -1,6 +1,7 @@
 package consume
 
 import (
+	"cmp"
 	"context"
 	"sync/atomic"
 
@@ -23,6 +24,9 @@ type ownership struct {
 	relay *relay.Relay
 	name  record.Consumer
 	asked *logv1.TopicConsumeRequest // the client's request
+	// readsAll is set if the stream goes on in all partitions. bookmark is then where the nodes begin with them.
+	readsAll bool
+	bookmark string
 
 	start        *nodev1.HoldCursorResponse // the first response; set before the first grant
 	granted      atomic.Pointer[grant]      // the newest
@@ -52,11 +56,11 @@ func (own *ownership) keep(ctx context.Context, principal string) error {
 func (own *ownership) keepAt(ctx context.Context, node string, conn grpc.ClientConnInterface) error {
 	req := &nodev1.HoldCursorRequest{
 		Topic: own.asked.GetTopic(), Cursor: own.name.Name, Done: own.asked.GetDone(),
-		Exclusive: own.asked.GetExclusive(), TakeOver: own.asked.GetTakeOver(), TakeOverAfterMs: own.asked.GetTakeOverAfterMs(),
+		Exclusive: own.isExclusive(), TakeOver: own.asked.GetTakeOver(), TakeOverAfterMs: own.asked.GetTakeOverAfterMs(), AllPartitions: own.readsAll,
 	}
 	if own.start != nil {
 		at := own.mark(record.Offset(own.start.GetOffset())) // only the mark's epoch matters: the tail tracks its own offset
-		req.Done = at.Token()
+		req.Done = cmp.Or(own.start.GetBookmark(), at.Token())
 		// Taking over again at each new leader would take the cursor back from a later owner.
 		req.TakeOver = false
 	}
@@ -78,6 +82,8 @@ func (own *ownership) keepAt(ctx context.Context, node string, conn grpc.ClientC
 	}
 }
 
+func (own *ownership) isExclusive() bool { return own.readsAll || own.asked.GetExclusive() }
+
 // mark returns the mark that commits the records below the given offset, without a record check.
 func (own *ownership) mark(next record.Offset) record.Mark {
 	return record.Mark{Consumer: own.name, Epoch: own.start.GetEpoch(), Offset: next}
@@ -89,7 +95,7 @@ func (own *ownership) await(ctx context.Context) error {
 	for ctx.Err() == nil {
 		g := own.granted.Load()
 		table := own.relay.Tables.Load()
-		if g != nil && !own.asked.GetExclusive() {
+		if g != nil && !own.isExclusive() {
 			return nil
 		}
 		if g != nil {

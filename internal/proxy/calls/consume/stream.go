@@ -9,7 +9,6 @@ import (
 	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/status"
 
-	"github.com/logd-io/logd/internal/base/net/netlimit"
 	"github.com/logd-io/logd/internal/base/rpc/burst"
 	"github.com/logd-io/logd/internal/proxy/calls/relay"
 	"github.com/logd-io/logd/internal/proxy/calls/session"
@@ -54,7 +53,11 @@ func (svc *Service) TopicConsumeStream(req *logv1.TopicConsumeRequest, downstrea
 	if err != nil {
 		return err
 	}
-	return svc.stream(source, req, record.CleanSince(req.CleanOffset), svc.ownershipFor(req), downstream)
+	own, err := svc.ownershipFor(req)
+	if err != nil {
+		return err
+	}
+	return svc.stream(source, req, record.CleanSince(req.CleanOffset), own, downstream)
 }
 
 // stream delivers records from the asked offset on for as long as the client listens,
@@ -113,11 +116,14 @@ func (t *tail) serve(ctx context.Context, svc *Service, key hubKey, req request)
 	defer cancel(nil)
 	stop := context.AfterFunc(svc.relay.Draining(), func() { cancel(apierr.Draining{}) })
 	defer stop()
+	if t.ownership != nil {
+		return t.serveCursor(ctx, cancel, svc, key)
+	}
 	if all := req.GetAllPartitions(); all != nil {
 		return t.relayRange(ctx, svc, key, all)
 	}
-	isNaive := t.ownership == nil && t.cursor == 0 && !t.withHoles && t.clean.Lowest() == nil
-	err := t.run(ctx, cancel, svc, key)
+	isNaive := t.cursor == 0 && !t.withHoles && t.clean.Lowest() == nil
+	err := t.run(ctx, svc, key)
 	if !isNaive || apierr.ReasonOf(err) != apierr.ReasonPartitioned {
 		return err
 	}
@@ -128,15 +134,8 @@ func (t *tail) serve(ctx context.Context, svc *Service, key hubKey, req request)
 }
 
 // run delivers the records of one partition.
-func (t *tail) run(ctx context.Context, cancel context.CancelCauseFunc, svc *Service, key hubKey) error {
-	if t.ownership != nil {
-		if err := t.beginAtCursor(ctx, cancel, &key); err != nil {
-			return t.clientError(ctx, err)
-		}
-		if t.ownership.asked.GetExclusive() { // a standby may be waiting for this stream to end
-			defer netlimit.Watch(ctx)()
-		}
-	} else if key.topic.isNamed() && key.topic.id == 0 {
+func (t *tail) run(ctx context.Context, svc *Service, key hubKey) error {
+	if key.topic.isNamed() && key.topic.id == 0 {
 		if err := svc.resolveTopicID(ctx, t, &key); err != nil {
 			return t.clientError(ctx, err)
 		}

@@ -22,9 +22,6 @@ import (
 
 // relayRange serves a request with all_partitions.
 func (t *tail) relayRange(ctx context.Context, svc *Service, key hubKey, all *logv1.TopicRange) error {
-	if t.ownership != nil {
-		return apierr.Invalid{Field: "all_partitions", Why: "must be unset with a cursor; read the cursor with Consume, or with a stream for each partition"}
-	}
 	// A node that lags would place the topic's end before records that the client has seen. A session that is new to this
 	// proxy may have seen anything, so it asks the leader, as GetOffsets does.
 	dependsOnEnd := all.GetFrom() != nil || all.GetUntil() != nil || all.GetNewestFirst()
@@ -60,6 +57,11 @@ func (t *tail) relayWhole(ctx context.Context, svc *Service, key hubKey, all *lo
 	f := &wholeFetch{
 		reader: svc.reader(key.topic, key.routing), account: account, request: request,
 		minPosition: max(t.startPosition, t.seenPosition), parts: make(chan wholePart),
+	}
+	if own := t.ownership; own != nil {
+		request.Cursor, request.Offset, request.CleanOffset = own.name.Name, 0, nil
+		f.bookmark = own.bookmark
+		f.minIndex = own.start.GetIndex()
 	}
 	fetchCtx, stop := context.WithCancel(relay.ForPrincipal(ctx, key.principal))
 	defer stop()
@@ -99,6 +101,11 @@ func plainBytes(msgs burst.Messages, mayHaveFrames bool) (size int) {
 // deliverPart sends the responses of a part, and frees it.
 func (t *tail) deliverPart(ctx context.Context, part wholePart) error {
 	defer part.msgs.Free()
+	if t.ownership != nil {
+		if err := t.ownership.await(ctx); err != nil {
+			return t.clientError(ctx, err)
+		}
+	}
 	t.noteSource(part.servedBy, part.position)
 	t.started = true
 	return burst.Send(ctx, part.msgs, t.downstream.SendMsg)
@@ -117,9 +124,10 @@ type wholePart struct {
 type wholeFetch struct {
 	*reader
 	fetchMemory
-	account *membudget.Account
-	request *logv1.TopicConsumeRequest // the client's
-	home    homeNode
+	account  *membudget.Account
+	request  *logv1.TopicConsumeRequest // the client's
+	home     homeNode
+	minIndex uint64 // of a cursor's grant
 
 	// Both cover exactly the parts that the tail has got or gets next, so another node repeats and skips nothing.
 	bookmark    string
@@ -197,6 +205,7 @@ func (f *wholeFetch) fetchFrom(ctx context.Context, up route.Upstream) error {
 	req := f.topic.request(0, f.minPosition, waitForPosition)
 	req.MaxBytes = uint32(f.svc.cfg.FetchBytes)
 	req.Bookmark = f.bookmark
+	req.MinIndex = f.minIndex
 	limit := f.sizeLimit()
 	// The node chooses the size of responses, and does not know whether the proxy has memory for large ones.
 	asked := proto.CloneOf(f.request)

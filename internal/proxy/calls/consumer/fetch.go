@@ -32,17 +32,6 @@ const (
 // errNoRecord says that the client's deadline is near, and no record has come.
 var errNoRecord = errors.New("no record arrived before the deadline")
 
-// Consume handles Topics.Consume with a cursor. It changes req.
-func (svc *Service) Consume(ctx context.Context, req *logv1.TopicConsumeRequest, servedBy *string) (any, error) {
-	req.WithHoles = true // the leader gives no tombstone to a proxy that omits it
-	f := fetch{Call: svc.call(leader.Read, servedBy), method: logv1.Topics_Consume_FullMethodName, req: req, waitMs: &req.WaitMs}
-	resp, err := svc.read(ctx, &f)
-	if errors.Is(err, errNoRecord) {
-		return &logv1.ConsumeResponse{Done: req.GetDone()}, nil
-	}
-	return resp, err
-}
-
 // Receive handles Topics.Receive. It changes req.
 func (svc *Service) Receive(ctx context.Context, req *logv1.ReceiveRequest, servedBy *string) (any, error) {
 	if req.GetWorker() == "" {
@@ -64,6 +53,7 @@ type fetch struct {
 	waitMs    *uint32   // in req
 	waitUntil time.Time // the end of the wait; zero: req stays as it is
 	sizeLimit grpc.CallOption
+	metadata  []string // further keys and values for the leader
 
 	reply   relay.ReceivedMessage
 	trailer metadata.MD
@@ -76,24 +66,29 @@ func (svc *Service) read(ctx context.Context, f *fetch) (any, error) {
 		return nil, err
 	}
 	defer f.reply.Free()
-	return svc.inSession(ctx, principal, func() (response, error) {
-		err := svc.relay.FetchWithin(ctx, responseBytes, *f.waitMs > 0, func(limit grpc.CallOption) error {
-			if f.sizeLimit != nil { // the first response was too large, so its records are there
-				*f.waitMs = 0
-				f.waitUntil = time.Time{}
-			}
-			f.sizeLimit = limit
-			wait := time.Duration(*f.waitMs) * time.Millisecond
-			if wait == 0 || wait > record.MaxWait { // the leader refuses the latter
-				return f.Run(ctx, principal, f.attempt)
-			}
-			return relay.WithPushback(ctx, f.await(ctx, principal, wait))
-		})
-		if err != nil {
-			return response{}, err
+	return svc.inSession(ctx, principal, func() (response, error) { return f.ask(ctx, principal) })
+}
+
+// ask returns the leader's response.
+func (f *fetch) ask(ctx context.Context, principal string) (response, error) {
+	f.sizeLimit = nil
+	f.waitUntil = time.Time{}
+	err := f.Relay.FetchWithin(ctx, responseBytes, *f.waitMs > 0, func(limit grpc.CallOption) error {
+		if f.sizeLimit != nil { // the first response was too large, so its records are there
+			*f.waitMs = 0
+			f.waitUntil = time.Time{}
 		}
-		return f.take(), nil
+		f.sizeLimit = limit
+		wait := time.Duration(*f.waitMs) * time.Millisecond
+		if wait == 0 || wait > record.MaxWait { // the leader refuses the latter
+			return f.Run(ctx, principal, f.attempt)
+		}
+		return relay.WithPushback(ctx, f.await(ctx, principal, wait))
 	})
+	if err != nil {
+		return response{}, err
+	}
+	return f.take(), nil
 }
 
 // response is the leader's encoded response.
@@ -186,6 +181,9 @@ func (f *fetch) attempt(ctx context.Context, conn grpc.ClientConnInterface) erro
 	}
 	if f.sizeLimit == relay.SmallOnly {
 		ctx = metadata.AppendToOutgoingContext(ctx, record.MetadataSizeLimit, strconv.Itoa(relay.SmallResponseBytes))
+	}
+	if f.metadata != nil {
+		ctx = metadata.AppendToOutgoingContext(ctx, f.metadata...)
 	}
 	return conn.Invoke(ctx, f.method, f.req, &f.reply, opts...)
 }

@@ -123,11 +123,11 @@ func (f *Forwarder) transactionsService() *grpc.ServiceDesc {
 	return &desc
 }
 
-// topicConsume handles Topics.Consume. A request that names a cursor goes to the leader, since no other node can serve
-// it.
+// topicConsume handles Topics.Consume. A request that names a cursor goes to the leader, which knows where its records
+// begin.
 func (f *Forwarder) topicConsume(ctx context.Context, req *logv1.TopicConsumeRequest, servedBy *string) (any, error) {
 	if req.GetCursor() != "" {
-		return f.Consumers.Consume(ctx, req, servedBy)
+		return f.Consumers.Consume(ctx, req, f.Reads, servedBy)
 	}
 	return f.Reads.TopicConsume(ctx, req, servedBy)
 }

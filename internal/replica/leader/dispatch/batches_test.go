@@ -19,15 +19,14 @@ type batchReader struct {
 }
 
 func (r *batchReader) take(l *leader, n, end record.Offset) {
-	s, err := l.d.Next(l.ctx, alice, billing, r.done, 0)
+	batch := ask(billing, r.done, 0)
+	batch.MaxRecords = int(n)
+	s, err := l.d.Next(l.ctx, alice, batch)
 	require.NoError(l.t, err)
-	if s.Found {
-		require.True(l.t, s.BatchTokens)
-		require.Zero(l.t, s.Done.Span, "the span of the previous batch")
-		first := s.Done.Offset - 1
-		r.batch = s.Done // all records have one append time, and so one record check
-		r.batch.Offset = min(first+n, end)
-		r.batch.Span = uint64(r.batch.Offset - first)
+	if len(s.Records) > 0 {
+		r.batch = s.Done
+		r.batch.Span = uint64(len(s.Records)) // a single record's token has none
+		require.Equal(l.t, min(s.Records[0].Offset+n, end), s.Done.Offset)
 	}
 }
 

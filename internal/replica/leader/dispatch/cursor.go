@@ -1,12 +1,12 @@
 package dispatch
 
 import (
-	"bytes"
-	"cmp"
 	"context"
 	"errors"
-	"slices"
+	"math/rand/v2"
+	"strings"
 	"time"
+	"weak"
 
 	"github.com/logd-io/logd/internal/base/limits/membudget"
 	"github.com/logd-io/logd/internal/replica/state/entry"
@@ -14,287 +14,367 @@ import (
 	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/replica/store/pack"
 	"github.com/logd-io/logd/internal/wire/record"
-	"github.com/logd-io/logd/pkg/commitlog"
 )
 
-// commitDelay is how long the leader gathers the commits that come with Next.
-const commitDelay = 100 * time.Millisecond
-
-// cursor is the leader's in-memory state of a cursor.
+// cursor is the leader's in-memory state of a cursor in one partition. That of partition 0 also stands for the whole topic.
 type cursor struct {
-	reader
-	owner      *Hold        // the exclusive stream; nil: none
-	epoch      uint64       // the epoch of the owner; 0 while it takes over
-	releasedAt time.Time    // when the last owner left
-	turn       cursorTurn   // only in partition 0
-	window     cursorWindow // only in partition 0
-	safe       safeRange
-	readers    readers
+	owner         *Hold     // the exclusive stream; nil: none
+	epoch         uint64    // the epoch of the owner; 0 while it takes over
+	releasedAt    time.Time // when the last owner left
+	turn          turn
+	standbys      int
+	page          weak.Pointer[cursorPage]
+	refusedOutput refusedOutput
+	// readers read this partition alone, and wholeReaders all.
+	readers, wholeReaders readers
+}
+
+// CursorAsk is a request for a cursor's next records.
+type CursorAsk struct {
+	catalog.CursorScope
+	Done       string
+	Wait       time.Duration
+	MaxRecords int           // 0 means 1
+	Patience   time.Duration // how long another reader may keep records without a commit; 0: turnTime
+	Reader     uint32        // the caller's id, unless its token has one; 0: a random one
+	// NeedsPlainTokens is set for a proxy of v0.5.0, which cannot parse a topic token.
+	NeedsPlainTokens bool
+	// MayDelegate lets Next respond with only the start of a batch, which the caller then reads from a follower.
+	MayDelegate bool
 }
 
 // Step is the response of Next.
 type Step struct {
-	Found    bool
-	Record   []byte       // as stored; its offset is Done.Offset-1
-	Times    record.Times // of the record
-	Done     record.Mark  // for the next call, with its record check
-	Skipped  uint64       // records that retention deleted before they were read
-	Position record.Position
-	// BatchTokens says that the caller may use the done token of a batch; see record.Mark.Span. It is false if the next
-	// record may have to come from another partition (D9).
-	BatchTokens bool
-	// BatchEnd, if not 0, is the offset up to which the caller may read on in this partition, and keep each key's order (D9).
-	BatchEnd record.Offset
-
-	ends *windowEnds // if not nil, the step looks for no record beyond them
+	catalog.CursorBatch
+	IsStandby bool // another reader has the cursor
+	// IsDelegated says that Done is where the batch begins, on a node that has applied the entry at Index.
+	IsDelegated bool
+	Index       uint64
 }
 
-// Next returns the first record after both the done token and the cursor's own offset. If there is none yet, it waits
-// for at most the given duration. It commits the cursor up to the token in the background, within about 100 ms. If the
-// token is empty, it creates the cursor if need be.
-func (d *Dispatcher) Next(ctx context.Context, caller Caller, name record.Consumer, done string, wait time.Duration) (Step, error) {
-	if err := checkDuration("wait_ms", wait, MaxWait); err != nil {
+// Next returns the first records after both the done token and the cursor's own offsets, in the order of their appends. If there
+// are none yet, or another reader has the turn, it waits for at most ask.Wait. It commits the cursor up to the token in the
+// background, within about 100 ms. If the token is empty, it creates the cursor if need be.
+func (d *Dispatcher) Next(ctx context.Context, caller Caller, ask CursorAsk) (Step, error) {
+	if err := checkDuration("wait_ms", ask.Wait, MaxWait); err != nil {
 		return Step{}, err
 	}
-	deadline := time.Now().Add(wait)
-	t, err := d.confirmLeadership(ctx, name)
+	c := cursorCall{CursorAsk: ask, caller: caller, deadline: time.Now().Add(ask.Wait)}
+	var err error
+	if c.t, err = d.confirmLeadership(ctx, ask.Consumer); err != nil {
+		return Step{}, err
+	}
+	if err := c.resume(ctx); err != nil {
+		return Step{}, err
+	}
+	defer c.t.addReader(c.cursor)()
+	step, err := c.await(ctx)
+	if err != nil && c.takesTurns {
+		c.t.abandonTurn(c.Consumer, c.Reader)
+	}
+	if err == nil && !step.HasMoved && !step.IsDelegated {
+		step.Done = c.unmovedToken(&step)
+	}
+	return step, err
+}
+
+// cursorCall is one call of Next.
+type cursorCall struct {
+	CursorAsk
+	t        *term
+	caller   Caller
+	deadline time.Time
+
+	cursor *catalog.Cursor // as of the last look
+	token  record.Mark     // the caller's, as term.resume returns it
+	// hasTopicTokens is false for a partition's name, and during an upgrade from v0.5.0. The readers then share the cursor.
+	hasTopicTokens bool
+	takesTurns     bool
+}
+
+func (c *cursorCall) resume(ctx context.Context) (err error) {
+	c.cursor, c.token, err = c.t.resume(ctx, c.caller, c.CursorScope, c.Done)
 	if err != nil {
-		return Step{}, err
+		return err
 	}
-	at, err := t.resume(ctx, caller, name, done)
-	if err != nil {
-		return Step{}, err
+	// Only a client of v0.5.0 reads a redrive cursor. It may leave without a commit, and its successor must not wait.
+	c.hasTopicTokens = c.IsWhole && c.cursor.Format >= entry.Format6 && !c.NeedsPlainTokens && !c.IsRedrive()
+	c.takesTurns = c.hasTopicTokens && (c.Done != "" || c.Wait > 0)
+	if reader := c.token.Whole.Reader; reader != 0 {
+		c.Reader = reader
 	}
-	defer t.addReader(at)()
-	s := Step{Done: at}
-	if done != "" {
+	for c.Reader == 0 {
+		c.Reader = rand.Uint32()
+	}
+	if c.Done != "" {
 		// Only what the consumer reports as done is committed. A commit at delivery would skip the record of a lost
 		// response (D1).
-		t.commitSoon(at)
+		c.t.commitSoon(c.cursor, c.token)
 	}
+	return nil
+}
+
+// unmovedToken returns the token for a caller that has not advanced. It gets its own back, also that of a batch. A standby without
+// one gets none, since its reader may change the epoch meanwhile.
+func (c *cursorCall) unmovedToken(step *Step) record.Mark {
+	if sent, err := record.ParseToken("done", c.Done); err == nil || step.IsStandby {
+		return sent
+	}
+	// The step's token may be another reader's pending one, and has no record check (D4).
+	nothing := c.cursor.Start()
+	if c.hasTopicTokens {
+		nothing.Whole = record.Whole{IsSet: true, Reader: c.Reader}
+	} else {
+		nothing.Epoch = c.cursor.First().Epoch
+	}
+	return nothing
+}
+
+// await returns as soon as there are records for the caller, or at the deadline.
+func (c *cursorCall) await(ctx context.Context) (Step, error) {
 	for {
-		r, err := t.awaitStep(ctx, at, &s)
-		if err != nil || s.Found || !time.Now().Before(deadline) {
-			if s.Done.Offset == at.Offset {
-				// A caller that has not advanced gets its own token back, also that of a batch.
-				sent, _ := name.ParseToken("done", done)
-				s.Done.Span = sent.Span
-			}
-			return s, err
+		news := c.t.watchCursor(c.CursorScope) // before the look, or a change in between would go unnoticed
+		step, other, err := c.look(ctx)
+		if err != nil || step.IsDelegated || len(step.Records) > 0 || !time.Now().Before(c.deadline) {
+			return step, err
 		}
-		leave, err := t.addWaiter(caller)
-		if err != nil {
-			return s, err
+		wakeAt := c.deadline
+		if step.IsStandby && !other.until.IsZero() && other.until.Before(wakeAt) {
+			wakeAt = other.until
 		}
-		err = t.await(ctx, deadline, r.Grew, r.Moved)
-		leave()
-		if err != nil {
-			return s, err
+		if err := c.wait(ctx, wakeAt, step.IsStandby, news.changed, news.grew, other.left); err != nil {
+			return step, err
 		}
 	}
 }
 
-// awaitStep is step for the cursor and the epoch of at. It waits for memory and for the bucket.
-func (t *term) awaitStep(ctx context.Context, at record.Mark, s *Step) (catalog.ConsumerView, error) {
-	return pack.Await(ctx, pack.MaxWait, func() (r catalog.ConsumerView, err error) {
+func (c *cursorCall) wait(ctx context.Context, until time.Time, isStandby bool, events ...<-chan struct{}) error {
+	leave, err := c.t.addWaiter(c.caller)
+	if err != nil {
+		return err
+	}
+	defer leave()
+	if isStandby {
+		defer c.t.addStandby(c.Consumer)()
+	}
+	return c.t.await(ctx, until, events...)
+}
+
+// look reads once, unless another reader has the cursor.
+func (c *cursorCall) look(ctx context.Context) (Step, obstacle, error) {
+	if !c.takesTurns {
+		step, _, err := c.readNext(ctx)
+		return step, obstacle{}, err
+	}
+	now, err := c.t.completeCursor(ctx, c.caller, c.CursorScope, false)
+	if err != nil {
+		return Step{}, obstacle{}, err
+	}
+	if c.Done == "" { // a standby outlasts the owners that come and go
+		c.cursor = now
+		c.token = now.Start()
+	} else if now.Epoch != c.cursor.Epoch {
+		return Step{}, obstacle{}, refusal(c.Consumer, machine.Moved)
+	}
+	held, other := c.t.takeTurn(now, c.Reader, c.Patience)
+	if held == nil {
+		return Step{IsStandby: true}, other, nil
+	}
+	// The start is read only with the turn. An earlier one could lack the last commit of the former reader (D8).
+	step, start, err := c.readNext(ctx)
+	held.settle(start, step.IsDelegated || len(step.Records) > 0, c.deadline)
+	return step, obstacle{}, err
+}
+
+// readNext returns what follows the caller's token and all commits, and the position of that start.
+func (c *cursorCall) readNext(ctx context.Context) (Step, record.Position, error) {
+	// A pending commit is read before the cursor, since it is dropped only once the cursor shows it.
+	start, err := c.t.laterOfPending(ctx, c.cursor, c.token, c.hasTopicTokens)
+	if err != nil {
+		return Step{}, 0, err
+	}
+	if c.hasTopicTokens {
+		start.Whole = record.Whole{IsSet: true, Position: start.Whole.Position, Reader: c.Reader}
+	}
+	// The cursor may have been rewound or taken over meanwhile. Its offsets then no longer belong to this reader.
+	now, err := c.t.cursorInEpoch(ctx, c.caller, c.CursorScope, c.cursor.Epoch)
+	if err != nil {
+		return Step{}, 0, err
+	}
+	c.cursor = now
+	step, err := c.read(ctx, start)
+	return step, start.Whole.Position, err
+}
+
+// read returns what follows the start.
+func (c *cursorCall) read(ctx context.Context, start record.Mark) (Step, error) {
+	maxRecords := max(c.MaxRecords, 1)
+	hasSeveral := len(c.cursor.Partitions) > 1
+	if hasSeveral && !c.hasTopicTokens {
+		if step, err := c.skipInOnePartition(); err != nil || step.HasMoved {
+			return step, err
+		}
+		maxRecords = 1 // a plain token covers only its own partition
+	}
+	// Only the nodes of format 6 are sure to know such a read.
+	delegates := c.MayDelegate && maxRecords > 1 && c.cursor.Format >= entry.Format6 && (c.hasTopicTokens || !c.IsWhole)
+	delegated := Step{CursorBatch: catalog.CursorBatch{Done: start, LogEnd: c.cursor.LogEnd()}, IsDelegated: true, Index: c.cursor.Index}
+	// Behind an open transaction, only a read tells whether the unread records lie before it.
+	if delegates && c.cursor.StableEnd() == c.cursor.LogEnd() && c.cursor.HasUnread(&start) {
+		return delegated, nil
+	}
+	if delegates {
+		maxRecords = 1
+	}
+	reader := c.t.topics.Records.NewCursorReader(c.cursor, start)
+	records, err := pack.Await(ctx, pack.MaxWait, func() ([]catalog.CursorRecord, error) {
 		memory := membudget.From(ctx).Reserve(membudget.Responses)
 		defer memory.Release()
-		if err := memory.WaitBriefly(ctx, t.readBytes(at.Topic)); err != nil {
-			return r, err
+		if err := memory.WaitBriefly(ctx, c.t.readBytes(c.Topic)); err != nil {
+			return nil, err
 		}
-		// The cursor may have been rewound or taken over during the wait. Its offset then no longer belongs to this
-		// reader.
-		r, err = t.lookupInEpoch(at.Consumer, at.Epoch)
-		if err != nil {
-			return r, err
+		if maxRecords == 1 {
+			return c.t.readOne(reader, &start)
 		}
-		return r, t.step(r, s)
+		return reader.ReadRecords(maxRecords, maxResponseBytes)
 	})
+	switch {
+	case errors.Is(err, catalog.ErrNotFound):
+		return Step{}, refusal(c.Consumer, machine.NotFound)
+	case err != nil:
+		return Step{}, err
+	case delegates && len(records) > 0:
+		return delegated, nil
+	}
+	return Step{CursorBatch: reader.Batch(records)}, nil
 }
 
-// resume parses and validates the done token, and returns its mark without the record check. If the token is empty, it
-// returns a mark at the cursor's committed offset, and creates the cursor if need be.
-func (t *term) resume(ctx context.Context, caller Caller, name record.Consumer, done string) (record.Mark, error) {
+// skipInOnePartition returns a step past the deleted records of one partition, if any has some. With another partition's record,
+// a plain token would not commit them, and they would be reported again and again.
+func (c *cursorCall) skipInOnePartition() (Step, error) {
+	for i := range c.cursor.Partitions {
+		p := &c.cursor.Partitions[i]
+		lowest, err := c.t.topics.Records.ReadableFrom(p.Topic, p.Committed())
+		if err != nil {
+			return Step{}, err
+		}
+		if lowest > p.Committed() {
+			c.deadline = time.Time{} // the other partitions' records follow in the next call
+			done := record.Mark{Consumer: p.State.Consumer, Epoch: p.State.Epoch ^ record.CheckOf(p.LastWrite), Offset: lowest}
+			return Step{CursorBatch: catalog.CursorBatch{
+				Done: done, Skipped: uint64(lowest - p.Committed()), HasMoved: true, Partitions: len(c.cursor.Partitions), LogEnd: p.Position,
+			}}, nil
+		}
+	}
+	return Step{}, nil
+}
+
+// cursorNews has channels that are closed at the next such event in any partition of a cursor's scope.
+type cursorNews struct {
+	changed, grew <-chan struct{} // the cursor has changed; the topic has got records
+	moved         <-chan struct{} // the cursor has a new epoch, or the scope a new partition
+}
+
+func (t *term) watchCursor(scope catalog.CursorScope) cursorNews {
+	if scope.IsWhole {
+		news := t.topics.Consumers.WatchPartitions(scope.Consumer, catalog.NoPartitionNews)
+		return cursorNews{changed: news.Next, moved: news.Moved}
+	}
+	view, _ := t.topics.Consumers.Find(scope.Consumer) // the caller's next lookup has the error
+	return cursorNews{view.Changed, view.Grew, view.Moved}
+}
+
+// lookupCursor is term.lookup for the partitions of a scope.
+func (t *term) lookupCursor(ctx context.Context, scope catalog.CursorScope) (*catalog.Cursor, error) {
+	c, err := t.topics.Consumers.CursorIn(ctx, scope)
+	switch {
+	case t.current.Load() != t:
+		return nil, t.raft.Refusal()
+	case errors.Is(err, catalog.ErrNotFound):
+		return nil, refusal(scope.Consumer, machine.NotFound)
+	}
+	return c, err
+}
+
+// completeCursor is lookupCursor, and creates the cursor in the partitions that lack it. Unless mayBeNew is set, it refuses a cursor
+// that none has: one that was deleted must not come back, and deliver the whole topic again.
+func (t *term) completeCursor(ctx context.Context, caller Caller, scope catalog.CursorScope, mayBeNew bool) (*catalog.Cursor, error) {
+	for {
+		c, err := t.lookupCursor(ctx, scope)
+		switch {
+		case err != nil || c.IsComplete():
+			return c, err
+		case scope.IsWhole && len(c.Partitions) > 1:
+			_, err = t.addMissing(ctx, caller, scope.Consumer, mayBeNew)
+		case mayBeNew:
+			_, err = t.ensure(ctx, caller, scope.Consumer)
+		default:
+			err = refusal(scope.Consumer, machine.NoConsumer)
+		}
+		if isRefusal(err, machine.NoConsumer) {
+			return nil, refusal(scope.Consumer, machine.Moved)
+		} else if err != nil {
+			return nil, err
+		}
+	}
+}
+
+// cursorInEpoch is completeCursor for a cursor that must exist, and have the given epoch.
+func (t *term) cursorInEpoch(ctx context.Context, caller Caller, scope catalog.CursorScope, epoch uint64) (*catalog.Cursor, error) {
+	c, err := t.completeCursor(ctx, caller, scope, false)
+	if err == nil && c.Epoch != epoch {
+		return nil, refusal(scope.Consumer, machine.Moved)
+	}
+	return c, err
+}
+
+// parseCursorToken returns the mark of a token for a scope. A bare name accepts those of all partitions.
+func parseCursorToken(scope catalog.CursorScope, done string) (record.Mark, error) {
+	name := scope.Consumer
+	if row, _, _ := strings.Cut(done, "~"); scope.IsWhole && record.BaseTopic(row) == name.Topic {
+		name.Topic = row
+	}
+	return name.ParseToken("done", done)
+}
+
+// resume returns a cursor, and the done token after it has validated that. The result has the cursor's epoch without a record
+// check. If the token is empty, it returns Cursor.Start, and creates the cursor if need be.
+func (t *term) resume(ctx context.Context, caller Caller, scope catalog.CursorScope, done string) (*catalog.Cursor, record.Mark, error) {
 	if done == "" {
-		r, err := t.ensure(ctx, caller, name)
+		c, err := t.completeCursor(ctx, caller, scope, true)
 		if err != nil {
-			return record.Mark{}, err
+			return nil, record.Mark{}, err
 		}
-		return markAtCommit(r.Consumer), nil
+		return c, c.Start(), nil
 	}
-	at, err := name.ParseToken("done", done)
+	token, err := parseCursorToken(scope, done)
 	if err != nil {
-		return at, err
+		return nil, token, err
 	}
-	// Only an append needs the span. The mark becomes the next token, which would otherwise name records that are finished.
-	at.Span = 0
-	r, err := pack.Await(ctx, pack.MaxWait, func() (catalog.ConsumerView, error) {
-		r, err := t.lookup(name)
-		if err == nil {
-			err = t.resolveIn(&r, &at)
-		}
-		return r, err
-	})
-	if err == nil && r.IsUsedByGroup {
-		// The commit in the background would fail unnoticed.
-		return at, refusal(name, machine.GroupNotEmpty)
+	// Only an append needs a batch's first record. The mark becomes the next token, which would otherwise name finished records.
+	token.Span = 0
+	token.Whole = record.Whole{IsSet: token.Whole.IsSet, Position: token.Whole.Position, Reader: token.Whole.Reader}
+	if !scope.IsWhole {
+		token.Whole = record.Whole{}
 	}
-	// A token behind the cursor is no error: a consumer repeats its call after a lost response.
-	if v := r.Consumer.Judge(&at, r.Topic.Next); err == nil && v != machine.AlreadyDone {
-		err = refusal(name, v)
-	}
-	return at, err
-}
-
-// cursorState returns the leader's in-memory state of the cursor c, and the offset that c will have once the pending
-// commits are applied.
-func (t *term) cursorState(c *machine.Consumer) (*cursor, record.Offset) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	next := c.Next
-	// A pending commit from before a rewind would skip the records that the rewind has brought back.
-	if m, ok := t.pendingCommits[c.Consumer]; ok && m.Epoch == c.Epoch {
-		next = max(next, m.Offset)
-	}
-	return t.cursors.get(c.Consumer, t.topics), next
-}
-
-// step reads the next readable record into s, if there is one, and advances s.Done past it.
-func (t *term) step(r catalog.ConsumerView, s *Step) error {
-	cur, next := t.cursorState(r.Consumer)
-	s.Done.Offset = max(s.Done.Offset, next)
-	s.Position = r.Topic.Position
-	s.BatchTokens = true
-	end := r.Topic.ReadEnd()
-	if s.ends != nil {
-		end = min(end, s.ends.of(partitionOf(r.Topic.Name)))
-	}
-	for s.Done.Offset < end {
-		rec, err := cur.read(t.topics, r.Topic, s.Done.Offset)
-		if lowest, gone := lostToRetention(err); gone {
-			s.Skipped += uint64(lowest - s.Done.Offset)
-			s.Done.Offset = lowest
-			continue
-		}
-		if err != nil {
-			return err
-		}
-		// Check the horizon after the read. A compaction between an earlier check and the read could remove a tombstone
-		// unnoticed (K2).
-		if keys := t.topics.KeysOf(r.Topic.ID); keys.HasPassed(s.Done.Offset, cleanOf(r.Consumer, &keys)) {
-			return &MissedError{s.Done.Offset}
-		}
-		s.Done.Offset = rec.next
-		if !rec.isHole {
-			s.Found = true
-			s.Record = bytes.Clone(rec.data)
-			s.Done.Epoch = tokenEpoch(&r, rec.appended)
-			s.Times = record.Times{Appended: rec.appended, Due: rec.due}
-			return nil
-		}
-	}
-	if s.Done.Offset == 0 {
-		return nil
-	}
-	// A response without a record has a token too. Without a record check, it would fit other records after disks were
-	// restored (D4).
-	appended, err := t.appendTime(r.Topic.NoWait(), s.Done.Offset-1)
-	if pack.InBucket(err) != nil && r.Topic.LastWrite != 0 { // it is the last record
-		appended, err = r.Topic.LastWrite, nil
-	}
-	s.Done.Epoch = tokenEpoch(&r, appended)
-	return err
-}
-
-// cleanOf returns a cursor's clean offset. A redrive builds no state that a tombstone would correct, and a rewind would repeat it.
-func cleanOf(c *machine.Consumer, keys *machine.Keys) record.Offset {
-	if c.IsRedrive() {
-		return keys.Clean
-	}
-	return min(c.Clean, keys.Clean)
-}
-
-// tokenEpoch returns the epoch for the token of a record with that append time.
-func tokenEpoch(r *catalog.ConsumerView, appended int64) uint64 {
-	return r.Consumer.Epoch ^ record.CheckOf(appended)
-}
-
-// appendTime returns when a record was appended, or 0 if it is deleted and the index has forgotten it.
-func (t *term) appendTime(topic catalog.Topic, offset record.Offset) (int64, error) {
-	_, appended, err := t.topics.Records.Locate(topic, offset)
-	if err == nil {
-		return appended, nil
-	}
-	if lowest, lowestErr := t.topics.Records.ReadableFrom(topic, offset); offset >= lowest {
-		return 0, cmp.Or(lowestErr, err)
-	}
-	return 0, nil
-}
-
-// lostToRetention returns the topic's lowest offset if err reports that retention has removed the record to read.
-func lostToRetention(err error) (lowest record.Offset, gone bool) {
-	if e, ok := errors.AsType[*commitlog.OutOfRangeError](err); ok && e.Offset < e.Lowest {
-		return record.Offset(e.Lowest), true
-	}
-	return 0, false
-}
-
-// commitSoon schedules a cursor's mark for the next flush.
-func (t *term) commitSoon(at record.Mark) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	m, ok := t.pendingCommits[at.Consumer]
-	isCovered := ok && m.Epoch == at.Epoch && m.Offset >= at.Offset
-	if isCovered || !t.isAhead(at) {
-		// A late call must not replace a newer pending commit.
-		return
-	}
-	if len(t.pendingCommits) == 0 {
-		time.AfterFunc(commitDelay, t.flush)
-	}
-	t.pendingCommits[at.Consumer] = at
-}
-
-// isAhead reports whether committing the mark would advance its cursor.
-func (t *term) isAhead(at record.Mark) bool {
-	r, err := t.lookupInEpoch(at.Consumer, at.Epoch)
-	return err == nil && at.Offset > r.Consumer.Next && !r.IsUsedByGroup
-}
-
-// flush proposes the pending commits. It schedules itself again until all are applied or obsolete, or the term ends.
-func (t *term) flush() {
-	t.mu.Lock()
-	var marks []record.Mark
-	for name, at := range t.pendingCommits {
-		if t.isAhead(at) {
-			// The commit stays pending until it is applied. Otherwise a call in between would get finished records again.
-			marks = append(marks, at)
-		} else {
-			delete(t.pendingCommits, name)
-		}
-	}
-	t.mu.Unlock()
-	if len(marks) == 0 {
-		return
-	}
-	for chunk := range slices.Chunk(marks, entry.MaxMarks) {
-		_, _ = t.raft.Mark(chunk...) // the next flush sees whether it worked
-	}
-	time.AfterFunc(commitDelay, t.flush)
-}
-
-// Commit advances the cursor to the offset in the done token, and returns when that is durable.
-func (d *Dispatcher) Commit(ctx context.Context, name record.Consumer, done string) error {
-	marks, err := parseTokens(name, "done", done)
-	if err == nil {
-		_, err = pack.Await(ctx, pack.MaxWait, func() (any, error) { return nil, d.Resolve(&marks[0]) })
-	}
+	c, err := t.completeCursor(ctx, caller, scope, false)
 	if err != nil {
-		return err
+		return nil, token, err
 	}
-	verdicts, err := d.commitMarks(ctx, marks...)
-	if err != nil || verdicts[0] == machine.AlreadyDone {
-		return err
+	own, err := pack.Await(ctx, pack.MaxWait, func() (record.Mark, error) { return t.resolveInCursor(c, token) })
+	if err != nil {
+		return nil, token, err
 	}
-	return refusal(name, verdicts[0])
+	v := machine.Moved // a topic with fewer partitions has taken the name
+	if p := c.PartitionOf(&token); p != nil {
+		v = p.State.Judge(&own, p.Next)
+	}
+	switch {
+	case c.IsUsedByGroup: // the commit in the background would fail unnoticed
+		v = machine.GroupNotEmpty
+	case v == machine.AlreadyDone: // a consumer repeats its call after a lost response
+		v = machine.Accepted
+	}
+	token.Epoch = c.Epoch
+	return c, token, refusal(scope.Consumer, v)
 }

@@ -16,19 +16,33 @@ import (
 	"github.com/logd-io/logd/pkg/commitlog"
 )
 
+func only(name record.Consumer) catalog.CursorScope { return catalog.CursorScope{Consumer: name} }
+
+func whole(name record.Consumer) catalog.CursorScope {
+	return catalog.CursorScope{Consumer: name, IsWhole: true}
+}
+
+func ask(name record.Consumer, done string, wait time.Duration) dispatch.CursorAsk {
+	return dispatch.CursorAsk{CursorScope: only(name), Done: done, Wait: wait}
+}
+
+func askAll(name record.Consumer, done string, wait time.Duration) dispatch.CursorAsk {
+	return dispatch.CursorAsk{CursorScope: whole(name), Done: done, Wait: wait}
+}
+
 // next requires that the cursor "billing" delivers the record at offset. It returns the token that marks the record as
 // done.
 func (l *leader) next(done string, offset record.Offset) string {
 	l.t.Helper()
-	s, err := l.d.Next(l.ctx, alice, billing, done, time.Minute)
+	s, err := l.d.Next(l.ctx, alice, ask(billing, done, time.Minute))
 	require.NoError(l.t, err)
-	require.True(l.t, s.Found)
+	require.Len(l.t, s.Records, 1)
 	require.Equal(l.t, offset+1, s.Done.Offset)
 	return s.Done.Token()
 }
 
 func (l *leader) nextErr(done string) error {
-	_, err := l.d.Next(l.ctx, alice, billing, done, time.Minute)
+	_, err := l.d.Next(l.ctx, alice, ask(billing, done, time.Minute))
 	return err
 }
 
@@ -55,13 +69,13 @@ func TestBackgroundCommitsShareOneEntry(t *testing.T) {
 		l.fail(errFull, nil)
 		done = l.next(done, 4)
 		advance(time.Second)
-		require.ErrorIs(t, l.d.Commit(l.ctx, billing, done), errFull)
+		require.ErrorIs(t, l.d.Commit(l.ctx, only(billing), done), errFull)
 		l.fail(nil, nil)
 		advance(time.Second)
 		require.EqualValues(t, 4, l.state(billing).Next, "the flush is repeated")
 
-		require.NoError(t, l.d.Commit(l.ctx, billing, done))
-		require.NoError(t, l.d.Commit(l.ctx, billing, first))
+		require.NoError(t, l.d.Commit(l.ctx, only(billing), done))
+		require.NoError(t, l.d.Commit(l.ctx, only(billing), first))
 		lag, err := l.topics.Consumers.Lag(l.state(billing), time.Now())
 		require.NoError(t, err)
 		require.Equal(t, catalog.Lag{Records: 4, Age: time.Hour + 2*time.Second}, lag)
@@ -71,9 +85,9 @@ func TestBackgroundCommitsShareOneEntry(t *testing.T) {
 func TestACursorWaitsForARecord(t *testing.T) {
 	withLeader(t, func(t *testing.T, l *leader) {
 		began := time.Now()
-		s, err := l.d.Next(l.ctx, alice, billing, "", time.Minute)
+		s, err := l.d.Next(l.ctx, alice, ask(billing, "", time.Minute))
 		require.NoError(t, err)
-		require.False(t, s.Found)
+		require.Empty(t, s.Records)
 		done := start(func() string { return l.next(s.Done.Token(), 0) })
 		l.fill(1)
 		ended := start(func() error { return l.nextErr(<-done) })
@@ -87,7 +101,11 @@ func TestANewEpochInvalidatesTokensAndPendingCommits(t *testing.T) {
 	for name, move := range map[string]func(*leader){
 		"rewound":    func(l *leader) { require.NoError(l.t, l.change(billing, dispatch.Change{Op: entry.Rewind})) },
 		"deleted":    func(l *leader) { require.NoError(l.t, l.change(billing, dispatch.Change{Op: entry.Remove})) },
-		"taken over": func(l *leader) { l.holdExclusive("").Release() },
+		"taken over": func(l *leader) {
+			l.holdExclusive("").Release()
+			require.EqualValues(l.t, 1, l.state(billing).Next, "a takeover keeps the pending commit")
+			require.NoError(l.t, l.change(billing, dispatch.Change{Op: entry.Rewind}))
+		},
 		"topic made again": func(l *leader) {
 			l.changeTopic(entry.Delete, "orders")
 			l.changeTopic(entry.Create, "orders")
@@ -106,7 +124,7 @@ func TestANewEpochInvalidatesTokensAndPendingCommits(t *testing.T) {
 				require.ErrorAs(t, <-waiting, new(*dispatch.RefusedError))
 				l.next("", 0)
 				l.requireRefused(machine.Moved, l.nextErr(done))
-				l.requireRefused(machine.Moved, l.d.Commit(l.ctx, billing, done))
+				l.requireRefused(machine.Moved, l.d.Commit(l.ctx, only(billing), done))
 				advance(time.Second)
 				l.next("", 0)
 			})
@@ -121,7 +139,7 @@ func TestACursorNeverPassesTheEndOfItsTopic(t *testing.T) {
 		require.NoError(t, err)
 		forged.Epoch, forged.Offset = l.state(billing).Epoch, 2
 		l.requireRefused(machine.NotDelivered, l.nextErr(forged.Token()))
-		l.requireRefused(machine.NotDelivered, l.d.Commit(l.ctx, billing, forged.Token()))
+		l.requireRefused(machine.NotDelivered, l.d.Commit(l.ctx, only(billing), forged.Token()))
 		require.ErrorAs(t, l.change(billing, dispatch.Change{Op: entry.Rewind, Offset: &forged.Offset}), new(*commitlog.OutOfRangeError))
 	})
 }
@@ -134,7 +152,7 @@ func TestRetentionOvertakesACursor(t *testing.T) {
 		l.apply(entry.SetLowest(5))
 		h, err := l.d.Hold(l.ctx, alice, billing, "", false)
 		require.NoError(t, err)
-		s, err := l.d.Next(l.ctx, alice, billing, done, 0)
+		s, err := l.d.Next(l.ctx, alice, ask(billing, done, 0))
 		require.NoError(t, err)
 		require.Equal(t, []uint64{5, 5, 4, 6}, []uint64{h.Skipped, uint64(h.At.Offset), s.Skipped, uint64(s.Done.Offset)})
 	})
@@ -147,7 +165,7 @@ func TestOneExclusiveStreamOwnsACursor(t *testing.T) {
 		first := l.holdExclusive("")
 		at := first.At
 		at.Offset = 2
-		require.NoError(t, l.d.Commit(l.ctx, billing, at.Token()))
+		require.NoError(t, l.d.Commit(l.ctx, only(billing), at.Token()))
 		at.Offset = 4
 
 		l.elect()
@@ -165,7 +183,7 @@ func TestOneExclusiveStreamOwnsACursor(t *testing.T) {
 
 		again.Release()
 		require.EqualValues(t, 2, (<-waiting).At.Offset)
-		l.requireRefused(machine.Moved, l.d.Commit(l.ctx, billing, at.Token()))
+		l.requireRefused(machine.Moved, l.d.Commit(l.ctx, only(billing), at.Token()))
 		_, err := l.d.Hold(l.ctx, alice, billing, at.Token(), true)
 		l.requireRefused(machine.Moved, err)
 
@@ -217,9 +235,9 @@ func TestAStandbyDoesNotCreateADeletedCursorAgain(t *testing.T) {
 // emptyStep returns the token of a read that finds no record.
 func (l *leader) emptyStep(done string) string {
 	l.t.Helper()
-	s, err := l.d.Next(l.ctx, alice, billing, done, time.Second)
+	s, err := l.d.Next(l.ctx, alice, ask(billing, done, time.Second))
 	require.NoError(l.t, err)
-	require.False(l.t, s.Found)
+	require.Empty(l.t, s.Records)
 	return s.Done.Token()
 }
 
@@ -235,14 +253,14 @@ func TestACursorsTokenFitsOnlyItsRecord(t *testing.T) {
 		l.fill(1)
 		lost = l.next(kept, 1)
 		require.Equal(t, lost, l.emptyStep(lost))
-		require.Equal(t, lost, l.emptyStep(""))
+		require.Equal(t, l.plainToken(0), l.emptyStep(""), "it finishes nothing")
 	})
 	withLeader(t, func(t *testing.T, l *leader) { // the same log, up to the first record
 		l.fill(1)
 		require.Equal(t, kept, l.next("", 0))
 		for range 2 { // beyond the end, and then for another record
 			l.requireRefused(machine.Moved, l.nextErr(lost))
-			l.requireRefused(machine.Moved, l.d.Commit(l.ctx, billing, lost))
+			l.requireRefused(machine.Moved, l.d.Commit(l.ctx, only(billing), lost))
 			_, err := l.d.Hold(l.ctx, alice, billing, lost, false)
 			l.requireRefused(machine.Moved, err)
 			advance(time.Second)
@@ -250,7 +268,7 @@ func TestACursorsTokenFitsOnlyItsRecord(t *testing.T) {
 		}
 		require.Zero(t, l.state(billing).Next)
 		l.next(kept, 1)
-		require.NoError(t, l.d.Commit(l.ctx, billing, l.plainToken(2)), "as from a released proxy")
+		require.NoError(t, l.d.Commit(l.ctx, only(billing), l.plainToken(2)), "as from a released proxy")
 	})
 }
 
@@ -262,7 +280,7 @@ func TestACursorsTokenOutlivesItsRecord(t *testing.T) {
 		done = l.next(done, 0)
 		l.apply(entry.SetLowest(2))
 		done = l.emptyStep(done)
-		require.NoError(t, l.d.Commit(l.ctx, billing, done))
+		require.NoError(t, l.d.Commit(l.ctx, only(billing), done))
 		l.fill(1)
 		l.next(done, 2)
 	})
@@ -282,7 +300,7 @@ func TestAFollowerMayDeliverBeforeTheLeaderApplies(t *testing.T) {
 		done.Epoch, done.Offset = done.Epoch^record.CheckOf(time.Now().UnixNano()), 1
 		d := dispatch.New(lateApplier{l}, l.topics)
 		d.Lead(l.term)
-		require.NoError(t, d.Commit(l.ctx, billing, done.Token()))
+		require.NoError(t, d.Commit(l.ctx, only(billing), done.Token()))
 	})
 }
 
@@ -291,7 +309,7 @@ func (l *leader) standBy(n int, patience time.Duration) <-chan *dispatch.Hold {
 	holds := make(chan *dispatch.Hold, n)
 	for range n {
 		go func() {
-			if h, err := l.d.TakeOver(l.ctx, alice, billing, "", patience); err == nil {
+			if h, err := l.d.TakeOver(l.ctx, alice, only(billing), "", patience); err == nil {
 				holds <- h
 			}
 		}()
@@ -313,12 +331,12 @@ func TestAStandbyReplacesOnlyAHungOwner(t *testing.T) {
 		l.fill(9)
 		for next := range record.Offset(3) {
 			advance(59 * time.Second)
-			require.NoError(t, l.d.Commit(l.ctx, billing, l.plainToken(3+next)), "the owner is slow")
+			require.NoError(t, l.d.Commit(l.ctx, only(billing), l.plainToken(3+next)), "the owner is slow")
 		}
 
 		advance(59 * time.Second)
 		l.fill(1) // neither a record, a repeated commit nor a new stream is progress
-		require.NoError(t, l.d.Commit(l.ctx, billing, l.plainToken(5)))
+		require.NoError(t, l.d.Commit(l.ctx, only(billing), l.plainToken(5)))
 		owner := l.holdExclusive(l.plainToken(5))
 		for range 3 {
 			late := l.plainToken(6)
@@ -326,7 +344,7 @@ func TestAStandbyReplacesOnlyAHungOwner(t *testing.T) {
 			advance(time.Second)
 			require.Len(t, holds, 1, "each owner gets the whole time")
 			l.requireRefused(machine.Moved, owner.Wait(l.ctx))
-			l.requireRefused(machine.Moved, l.d.Commit(l.ctx, billing, late))
+			l.requireRefused(machine.Moved, l.d.Commit(l.ctx, only(billing), late))
 			owner.Release()
 			owner = <-holds
 			require.EqualValues(t, 5, owner.At.Offset)
@@ -355,10 +373,10 @@ func TestATakeOverAtOnceFencesAnIdleOwner(t *testing.T) {
 		owner, began := l.holdExclusive(""), time.Now()
 		patient := l.standBy(1, time.Minute)
 		for _, done := range []string{owner.At.Token(), ""} {
-			h, err := l.d.TakeOver(l.ctx, alice, billing, done, 0)
+			h, err := l.d.TakeOver(l.ctx, alice, only(billing), done, 0)
 			require.NoError(t, err)
 			l.requireRefused(machine.Moved, owner.Wait(l.ctx))
-			l.requireRefused(machine.Moved, l.d.Commit(l.ctx, billing, owner.At.Token()))
+			l.requireRefused(machine.Moved, l.d.Commit(l.ctx, only(billing), owner.At.Token()))
 			owner.Release()
 			owner = h
 		}

@@ -59,8 +59,6 @@ type Caller struct {
 type Dispatcher struct {
 	// Clock is the time of jobs, by default the system's. Set it before the first call.
 	Clock clock.Source
-	// HaveMembersSwapped reports whether the nodes that serve reads have applied the last compaction. It may be nil.
-	HaveMembersSwapped func(context.Context) bool
 
 	raft    Raft
 	topics  *catalog.Catalog
@@ -93,8 +91,10 @@ type term struct {
 	queues             table[queue]
 	wholeQueues        table[wholeQueue]
 	waiting            int
-	waitingByPrincipal map[string]int                  // waiting, by principal
-	pendingCommits     map[record.Consumer]record.Mark // pending commits; a flush is due while there are any
+	waitingByPrincipal map[string]int // waiting, by principal
+	// pendingCommits has tokens with the epoch of their scope, and without a record check.
+	pendingCommits map[catalog.CursorScope]record.Mark
+	isFlushDue     bool
 }
 
 // Lead sets the term in which the node serves as leader, or 0 if it does not lead. A change ends all waiting
@@ -110,7 +110,7 @@ func (d *Dispatcher) Lead(number uint64) {
 		t = &term{
 			Dispatcher: d, number: number, began: time.Now(), ended: make(chan struct{}), tickPlans: make(tickPlans),
 			sweeps:             catalog.NewAgenda(d.topics, catalog.WithQueues),
-			waitingByPrincipal: make(map[string]int), pendingCommits: make(map[record.Consumer]record.Mark),
+			waitingByPrincipal: make(map[string]int), pendingCommits: make(map[catalog.CursorScope]record.Mark),
 		}
 	}
 	d.current.Store(t)

@@ -31,13 +31,6 @@ func isRefusal(err error, v machine.Verdict) bool {
 	return ok && refused.Verdict == v
 }
 
-// MissedError stops a cursor at an offset, since tombstones that it has not read have expired (K2).
-type MissedError struct{ Offset record.Offset }
-
-func (e *MissedError) Error() string {
-	return fmt.Sprintf("tombstones after offset %d have expired", e.Offset)
-}
-
 // limitRetryAfter is the retry delay for a caller that has met a limit of waiting calls or of records in flight.
 const limitRetryAfter = 100 * time.Millisecond
 

@@ -67,14 +67,14 @@ func TestAStandbyTakesNoHoleForAWaitingRecord(t *testing.T) {
 		defer owner.Release()
 		var done string
 		for _, offset := range []record.Offset{0, far, far + 1} {
-			s, err := l.d.Next(l.ctx, alice, billing, done, 0)
+			s, err := l.d.Next(l.ctx, alice, ask(billing, done, 0))
 			require.NoError(t, err)
 			require.Equal(t, offset+1, s.Done.Offset)
 			done = s.Done.Token()
 		}
-		require.NoError(t, l.d.Commit(l.ctx, billing, done))
+		require.NoError(t, l.d.Commit(l.ctx, only(billing), done))
 		standby := start(func() *dispatch.Hold {
-			h, _ := l.d.TakeOver(l.ctx, alice, billing, "", time.Second)
+			h, _ := l.d.TakeOver(l.ctx, alice, only(billing), "", time.Second)
 			return h
 		})
 		advance(time.Minute)

@@ -16,6 +16,7 @@ import (
 // Activity is the state of a consumer that only the leader knows.
 type Activity struct {
 	Owned             bool // an exclusive stream owns the cursor
+	Standbys          int  // calls and streams that wait for the cursor's reader to leave
 	InFlight, Waiting int  // leases of the queue that have not expired; calls that wait for a record
 	// SharedWaiting counts the calls that wait for any partition. Partition 0 has them in Waiting instead, so that a sum of
 	// Waiting has each call once.
@@ -37,7 +38,10 @@ func (d *Dispatcher) Activity(c *machine.Consumer) (a Activity) {
 	cur := t.cursors.byName[c.Consumer]
 	q := t.queues.byName[c.Consumer]
 	whole := t.wholeQueues.byName[bare]
-	a.Owned = cur != nil && cur.owner != nil
+	if cur != nil {
+		a.Owned = cur.owner != nil
+		a.Standbys = cur.standbys
+	}
 	t.mu.Unlock()
 	if whole != nil {
 		whole.mu.Lock()

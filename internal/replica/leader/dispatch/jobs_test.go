@@ -285,7 +285,7 @@ func TestAReleasedRedriveFinishesTheDeadJob(t *testing.T) {
 	withLeader(t, func(t *testing.T, l *leader) {
 		l.fill(2)
 		l.send(dispatch.Ack{Action: dispatch.GiveUp, Receipts: l.receive(all, "0/1 1/1")})
-		s, err := l.d.Next(l.ctx, alice, record.Consumer{Topic: "orders.dead", Name: "redrive.mail"}, "", 0)
+		s, err := l.d.Next(l.ctx, alice, ask(record.Consumer{Topic: "orders.dead", Name: "redrive.mail"}, "", 0))
 		require.NoError(t, cmp.Or(err, l.d.Resolve(&s.Done)))
 		l.appendPart(record.Part{Topic: "orders", Count: 1, Records: []byte{0}, Done: &s.Done})
 		l.list("1:dead 2:ready")

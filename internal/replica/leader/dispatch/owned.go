@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/logd-io/logd/internal/replica/state/machine"
@@ -14,13 +15,17 @@ func (d *Dispatcher) IsOwned(c *machine.Consumer) (bool, error) {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	switch cur := t.cursors.byName[c.Consumer]; {
+	cur := cmp.Or(t.cursors.byName[c.Consumer], new(cursor))
+	return c.Term != 0 && cur.owner != nil || time.Now().Before(t.ownerReturnsUntil(cur, c)), nil
+}
+
+// ownerReturnsUntil returns until when the last owner of c may be reconnecting, or zero; mu is held.
+func (t *term) ownerReturnsUntil(cur *cursor, c *machine.Consumer) time.Time {
+	switch {
 	case c.Term == 0:
-		return false, nil
-	case cur != nil && cur.owner != nil:
-		return true, nil
-	case cur != nil && !cur.releasedAt.IsZero():
-		return time.Since(cur.releasedAt) < ownerGrace, nil
+		return time.Time{}
+	case cur.releasedAt.IsZero() && c.Term < t.number:
+		return t.began.Add(termGrace)
 	}
-	return time.Since(t.began) < termGrace, nil
+	return cur.releasedAt.Add(ownerGrace)
 }

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
+	"errors"
 	"slices"
 	"sort"
 	"strings"
@@ -14,6 +15,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/state/manifest"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/pkg/commitlog"
 )
 
 // pageBytes is how much a reader reads ahead.
@@ -39,6 +41,14 @@ func (p *page) find(offset record.Offset) (stored, bool) {
 		return stored{}, false
 	}
 	return p.records[sort.Search(len(p.records), func(i int) bool { return p.records[i].next > offset })], true
+}
+
+// lostToRetention returns the topic's lowest offset if err reports that retention has removed the record to read.
+func lostToRetention(err error) (lowest record.Offset, gone bool) {
+	if e, ok := errors.AsType[*commitlog.OutOfRangeError](err); ok && e.Offset < e.Lowest {
+		return record.Offset(e.Lowest), true
+	}
+	return 0, false
 }
 
 // stored is a record or a hole in a page.

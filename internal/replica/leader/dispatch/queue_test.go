@@ -59,15 +59,15 @@ func (l *leader) set(sets record.QueueFields, s record.QueueConfig) {
 // deadLetters returns the key and the headers of each dead letter.
 func (l *leader) deadLetters() (list []string) {
 	for done := ""; ; {
-		s, err := l.d.Next(l.ctx, alice, record.Consumer{Topic: "orders.dead", Name: "test"}, done, 0)
+		s, err := l.d.Next(l.ctx, alice, ask(record.Consumer{Topic: "orders.dead", Name: "test"}, done, 0))
 		require.NoError(l.t, err)
-		if !s.Found {
+		if len(s.Records) == 0 {
 			return list
 		}
-		require.NoError(l.t, record.Check(s.Record))
-		words := []string{string(record.KeyField(s.Record))}
+		require.NoError(l.t, record.Check(s.Records[0].Data))
+		words := []string{string(record.KeyField(s.Records[0].Data))}
 		for _, key := range []string{"queue", "offset", "attempts", "cause", "reason"} {
-			words = append(words, string(record.Header(s.Record, "logd-dead-"+key)))
+			words = append(words, string(record.Header(s.Records[0].Data, "logd-dead-"+key)))
 		}
 		done, list = s.Done.Token(), append(list, strings.Join(words, ","))
 	}

@@ -14,11 +14,11 @@ func TestACursorHasAReaderUntilAMinuteAfterItsLastCall(t *testing.T) {
 	const duration = 4 * time.Minute
 	for name, read := range map[string]func(*leader) error{
 		"a long poll": func(l *leader) error {
-			_, err := l.d.Next(l.ctx, alice, billing, "", duration)
+			_, err := l.d.Next(l.ctx, alice, ask(billing, "", duration))
 			return err
 		},
 		"a long poll of all partitions": func(l *leader) error {
-			_, err := l.d.NextOfAll(l.ctx, alice, billing, "", duration)
+			_, err := l.d.Next(l.ctx, alice, askAll(billing, "", duration))
 			return err
 		},
 		"a stream": func(l *leader) error {

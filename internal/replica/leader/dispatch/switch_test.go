@@ -254,10 +254,10 @@ func TestACursorKeepsItsOffsetTokensAndOwnerAtTheSwitch(t *testing.T) {
 
 		l.next("", 1)
 		require.Equal(t, epoch, l.holdExclusive(done).At.Epoch, "the owner returns")
-		require.NoError(t, l.d.Commit(l.ctx, billing, done))
+		require.NoError(t, l.d.Commit(l.ctx, only(billing), done))
 		done = l.next(done, 2)
 		require.NotEqual(t, l.plainToken(3), done, "a new token has a record check")
-		require.NoError(t, l.d.Commit(l.ctx, billing, done))
+		require.NoError(t, l.d.Commit(l.ctx, only(billing), done))
 		l.next("", 3)
 	})
 }

@@ -35,20 +35,21 @@ func parseTokens(name record.Consumer, field string, tokens ...string) (marks []
 const catchUpTimeout = 2 * time.Second
 
 // Resolve removes the record check from a client's mark, if it fits the record that is now at its offset. Any other check stays,
-// so the state machine finds a wrong epoch. See record.CheckOf.
+// so the state machine finds a wrong epoch. See record.CheckOf. It turns a topic token into the mark for all partitions.
 //
 // It waits only for a cursor's token beyond the topic's end: a follower may deliver a record before the leader has applied it. For an evicted record
 // it may return a *pack.BucketError.
 func (d *Dispatcher) Resolve(m *record.Mark) error {
+	if m.Whole.IsSet {
+		return d.resolveWhole(m, false)
+	}
 	// The term is read first. Otherwise the view could be from before a new leader had applied the earlier entries.
 	isCurrent := d.current.Load() != nil
 	view, _ := d.topics.Consumers.Find(m.Consumer)
 	isBeyondEnd := !m.Queue && m.Offset > view.Topic.Next
 	if c := view.Consumer; isBeyondEnd && c != nil && c.Epoch != m.Epoch {
-		ctx, cancel := context.WithTimeout(context.Background(), catchUpTimeout)
-		defer cancel()
-		if _, err := d.raft.ReadIndex(ctx); err != nil {
-			return d.raft.Refusal()
+		if err := d.catchUp(); err != nil {
+			return err
 		}
 		view, _ = d.topics.Consumers.Find(m.Consumer)
 	}
@@ -60,6 +61,16 @@ func (d *Dispatcher) Resolve(m *record.Mark) error {
 	if err != nil || !isCurrent && !isResolved {
 		// A new leader may have yet to apply the record. The caller can retry this error, while the state machine would
 		// refuse a valid token permanently.
+		return d.raft.Refusal()
+	}
+	return nil
+}
+
+// catchUp waits until the leader has applied the committed entries.
+func (d *Dispatcher) catchUp() error {
+	ctx, cancel := context.WithTimeout(context.Background(), catchUpTimeout)
+	defer cancel()
+	if _, err := d.raft.ReadIndex(ctx); err != nil {
 		return d.raft.Refusal()
 	}
 	return nil
@@ -124,6 +135,9 @@ func (r *round) resolve(marks []record.Mark) error {
 // ResolveOutput is Resolve for the token of a produce. It skips a cursor's record check if that needs the bucket: a produce must
 // not wait, and after a refusal the next output of a stream would move the cursor past an input without output.
 func (d *Dispatcher) ResolveOutput(m *record.Mark) error {
+	if m.Whole.IsSet {
+		return d.resolveWhole(m, true)
+	}
 	err := d.Resolve(m)
 	if m.Queue || pack.InBucket(err) == nil {
 		return err

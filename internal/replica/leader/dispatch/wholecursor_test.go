@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"strings"
 	"testing"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
+	"github.com/logd-io/logd/internal/replica/store/pack"
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
@@ -40,88 +42,249 @@ func (r *allReader) add(partition, n int) {
 }
 
 // read returns the next record like "orders:1@0", or "" if none comes.
-func (r *allReader) read() string {
-	s, err := r.d.NextOfAll(r.ctx, alice, billing, r.done, time.Minute)
+func (r *allReader) read() string { return strings.Join(recordsOf(r.take(0, time.Minute)), " ") }
+
+// take makes one call, and keeps its token.
+func (r *allReader) take(maxRecords int, wait time.Duration) dispatch.Step {
+	batch := askAll(billing, r.done, wait)
+	batch.MaxRecords = maxRecords
+	s, err := r.d.Next(r.ctx, alice, batch)
 	require.NoError(r.t, err)
-	r.done = s.Done.Token()
-	if !s.Found {
-		return ""
+	if s.Done != (record.Mark{}) {
+		r.done = s.Done.Token()
 	}
-	return fmt.Sprintf("%s@%d", s.Done.Topic, s.Done.Offset-1)
+	return s
+}
+
+func recordsOf(s dispatch.Step) (places []string) {
+	for _, rec := range s.Records {
+		places = append(places, fmt.Sprintf("%s@%d", record.RowName("orders", rec.Partition), rec.Offset))
+	}
+	return places
+}
+
+// committed returns the cursor's offset in each partition.
+func (r *allReader) committed() (offsets []record.Offset) {
+	for partition := range r.topics.Partitions("orders") {
+		offsets = append(offsets, r.state(record.Consumer{Topic: record.RowName("orders", partition), Name: billing.Name}).Next)
+	}
+	return offsets
+}
+
+// output appends a record together with a token.
+func (r *allReader) output(done record.Mark) (machine.Verdict, error) {
+	if err := r.d.ResolveOutput(&done); err != nil {
+		return 0, err
+	}
+	return r.appendPart(record.Part{Topic: "out", Count: 1, Records: []byte{0}, Done: &done}), nil
 }
 
 func (r *allReader) readErr() error {
-	_, err := r.d.NextOfAll(r.ctx, alice, billing, r.done, time.Minute)
+	_, err := r.d.Next(r.ctx, alice, askAll(billing, r.done, time.Minute))
 	return err
 }
 
-func TestACursorServesPartitionsInTurn(t *testing.T) {
-	for _, commitsItself := range []bool{false, true} {
-		withAllReader(t, func(t *testing.T, r *allReader) {
-			r.growTo(4)
-			r.add(0, 40)
-			r.add(2, 1)
-			r.add(3, 20)
-			var got []string
-			for range 61 {
-				lost := *r
-				got = append(got, lost.read())
-				require.Equal(t, got[len(got)-1], r.read(), "a repeated call")
-				if commitsItself {
-					require.NoError(t, r.d.Commit(r.ctx, dispatch.CursorOfToken(billing, r.done), r.done))
-					r.done = ""
+func (w *windowTopic) places(from, to int) (places []string) {
+	for _, r := range w.records[from:to] {
+		places = append(places, fmt.Sprintf("%s@%d", record.RowName("orders", r.partition), r.offset))
+	}
+	return places
+}
+
+// offsetsAfter returns each partition's offset after the first records of the model.
+func (w *windowTopic) offsetsAfter(count int) []record.Offset {
+	offsets := make([]record.Offset, len(w.next))
+	for _, r := range w.records[:count] {
+		offsets[r.partition]++
+	}
+	return offsets
+}
+
+// D9
+func TestACursorReadsInTheOrderOfAppendsThroughGrowthFailoversAndEviction(t *testing.T) {
+	for seed := range uint64(6) {
+		withWindowTopic(t, 1, func(t *testing.T, w *windowTopic) {
+			random := rand.New(rand.NewPCG(seed, 2))
+			read := 0
+			for step := 0; step < 400 || read < len(w.records); step++ {
+				switch n := random.IntN(100); {
+				case step < 400 && n < 2 && len(w.next) < 7:
+					w.grow(len(w.next) + 1)
+				case step < 400 && n < 4:
+					w.evict()
+				case step < 400 && n < 55:
+					w.putRandom(random)
+				case n > 96:
+					w.elect()
+				case n > 88 && w.done != "":
+					require.NoError(t, w.d.Commit(w.ctx, whole(billing), w.done))
+					require.Equal(t, w.offsetsAfter(read), w.committed(), "seed %d: a commit covers exactly what was read", seed)
+					w.done = ""
+				case n > 84:
+					advance(time.Second)
+				default:
+					count := random.IntN(2) * random.IntN(20)
+					lost := *w.allReader
+					repeated := recordsOf(lost.take(count, 0))
+					got := recordsOf(w.take(count, 0))
+					// The bucket may end a batch early.
+					require.Equal(t, read < len(w.records), len(got) > 0, "seed %d", seed)
+					require.LessOrEqual(t, len(got), max(count, 1))
+					require.Equal(t, w.places(read, read+len(got)), got, "seed %d", seed)
+					require.Equal(t, w.places(read, read+len(repeated)), repeated, "seed %d: a repeated call", seed)
+					read += len(got)
 				}
 			}
-			require.Equal(t, []string{"orders@15", "orders:2@0", "orders:3@0"}, got[15:18])
-			require.Equal(t, "orders@16", got[33])
-			require.Empty(t, r.read())
 		})
 	}
 }
 
-// D8
-func TestAReaderWithItsTokenGetsEachRecordOnceThroughFailoversAndGrowth(t *testing.T) {
-	withAllReader(t, func(t *testing.T, r *allReader) {
+// D9. A proxy of v0.5.0 gets the same order, one record at a time.
+func TestPlainTokensKeepTheOrderOfAppends(t *testing.T) {
+	withWindowTopic(t, 3, func(t *testing.T, w *windowTopic) {
 		random := rand.New(rand.NewPCG(1, 2))
-		r.fill(1)
-		r.done = r.next("", 0) // from before the growth
-		ends := []int{1}
-		unread := map[string]bool{}
-		for step := 0; step < 600 || len(unread) > 0; step++ {
-			switch {
-			case step%100 == 0 && len(ends) < 6:
-				ends = append(ends, 0)
-				r.growTo(uint32(len(ends)))
-			case random.IntN(8) == 0:
-				r.elect()
-			case step < 600 && random.IntN(2) == 0:
-				p := random.IntN(len(ends))
-				r.add(p, 1)
-				unread[fmt.Sprintf("%s@%d", record.RowName("orders", p), ends[p])] = true
-				ends[p]++
-			case len(unread) == 0:
-				require.Empty(t, r.read())
-			default:
-				got := r.read()
-				require.Contains(t, unread, got)
-				delete(unread, got)
-			}
+		for range 60 {
+			w.putRandom(random)
 		}
+		for i := range w.records {
+			if i%7 == 0 {
+				w.elect()
+			}
+			s, err := w.d.Next(w.ctx, alice, dispatch.CursorAsk{CursorScope: whole(billing), Done: w.done, MaxRecords: 9, NeedsPlainTokens: true})
+			require.NoError(t, err)
+			require.Equal(t, w.places(i, i+1), recordsOf(s))
+			require.False(t, s.Done.Whole.IsSet)
+			require.Equal(t, w.offsetsAfter(i), w.committed())
+			w.done = s.Done.Token()
+		}
+		require.Empty(t, w.read(), "a newer proxy goes on with that token")
 	})
 }
 
-// D8
-func TestACursorLeavesNoPartitionWithoutItsCommit(t *testing.T) {
+// D4
+func TestARewindOfAnyPartitionEndsATopicToken(t *testing.T) {
+	withAllReader(t, func(t *testing.T, r *allReader) {
+		r.growTo(3)
+		r.add(1, 1)
+		r.add(0, 1)
+		done := r.take(2, 0).Done
+		require.NoError(t, r.change(record.Consumer{Topic: "orders:2", Name: billing.Name}, dispatch.Change{Op: entry.Rewind}))
+		r.requireRefused(machine.Moved, r.readErr())
+		r.requireRefused(machine.Moved, r.d.Commit(r.ctx, whole(billing), r.done))
+		v, err := r.output(done)
+		require.NoError(t, err)
+		require.Equal(t, machine.Moved, v)
+		require.Equal(t, []record.Offset{0, 0, 0}, r.committed())
+
+		r.done = ""
+		done = r.take(2, 0).Done
+		require.NoError(t, r.d.ResolveOutput(&done))
+		require.NoError(t, r.change(record.Consumer{Topic: "orders:1", Name: billing.Name}, dispatch.Change{Op: entry.Rewind}))
+		require.Equal(t, machine.Moved, r.appendPart(record.Part{Topic: "out", Count: 1, Records: []byte{0}, Done: &done}), "it was in flight")
+		require.Equal(t, []record.Offset{0, 0, 0}, r.committed())
+	})
+}
+
+func TestATopicTokenPassesNoFutureRecord(t *testing.T) {
 	withAllReader(t, func(t *testing.T, r *allReader) {
 		r.growTo(2)
 		r.add(0, 1)
-		r.add(1, 1)
-		r.read()
-		r.fail(errFull, nil)
-		require.ErrorIs(t, r.readErr(), errFull)
-		r.fail(nil, nil)
-		require.Equal(t, "orders:1@0", r.read())
-		require.EqualValues(t, 1, r.state(billing).Next)
+		forged := r.take(0, 0).Done
+		forged.Whole.Position += 5
+		r.requireRefused(machine.Moved, r.d.Commit(r.ctx, whole(billing), forged.Token()))
+	})
+}
+
+// D7
+func TestABatchOfSeveralPartitionsGetsOneOutput(t *testing.T) {
+	withAllReader(t, func(t *testing.T, r *allReader) {
+		r.growTo(3)
+		for _, partition := range []int{1, 2, 0, 2} {
+			r.add(partition, 1)
+		}
+		look := func(count int) record.Mark {
+			r.done = ""
+			return r.take(count, 0).Done
+		}
+		requireOutput := func(want machine.Verdict, done record.Mark, committed ...record.Offset) {
+			t.Helper()
+			v, err := r.output(done)
+			require.NoError(t, err)
+			require.Equal(t, want, v)
+			require.Equal(t, committed, r.committed())
+		}
+		one, three := look(1), look(3)
+		requireOutput(machine.Accepted, one, 0, 1, 0)
+		requireOutput(machine.Moved, three, 0, 1, 0)
+		two, all := look(2), look(3)
+		requireOutput(machine.Accepted, all, 1, 1, 2)
+		requireOutput(machine.AlreadyDone, two, 1, 1, 2)
+		requireOutput(machine.AlreadyDone, all, 1, 1, 2)
+	})
+}
+
+func TestAnOutputThatNeedsTheBucketKeepsLaterOnesOut(t *testing.T) {
+	withWindowTopic(t, 2, func(t *testing.T, w *windowTopic) {
+		for i := range 6 {
+			w.put(i%2, 10, fmt.Sprint(i))
+		}
+		first, second := w.take(2, 0).Done, w.take(2, 0).Done
+		w.elect() // so the first is not committed
+		w.evict()
+		_, err := w.output(first)
+		require.NotNil(t, pack.InBucket(err))
+		advance(time.Second)
+		_, err = w.output(second)
+		require.NotNil(t, pack.InBucket(err), "the first input would get no output")
+		for _, done := range []record.Mark{first, second} {
+			v, err := pack.Await(w.ctx, pack.MaxWait, func() (machine.Verdict, error) { return w.output(done) })
+			require.NoError(t, err)
+			require.Equal(t, machine.Accepted, v)
+		}
+		require.Equal(t, []record.Offset{2, 2}, w.committed())
+	})
+}
+
+func TestEachRecordDeletedUnreadIsCountedOnce(t *testing.T) {
+	for _, needsPlainTokens := range []bool{false, true} {
+		for _, count := range []int{1, 2, 100} {
+			withWindowTopic(t, 3, func(t *testing.T, w *windowTopic) {
+				for i := range 30 {
+					w.put(i%3, 10, fmt.Sprint(i))
+				}
+				w.read()
+				w.trim(1, 7)
+				w.trim(2, 3)
+				if needsPlainTokens {
+					require.NoError(t, w.d.Commit(w.ctx, whole(billing), w.done))
+					w.done = ""
+				}
+				read, skipped := 1, uint64(0)
+				for range 40 {
+					s, err := w.d.Next(w.ctx, alice, dispatch.CursorAsk{CursorScope: whole(billing), Done: w.done, MaxRecords: count, NeedsPlainTokens: needsPlainTokens})
+					require.NoError(t, err)
+					read += len(s.Records)
+					skipped += s.Skipped
+					w.done = s.Done.Token()
+					advance(60 * time.Millisecond)
+				}
+				require.Equal(t, []uint64{20, 10}, []uint64{uint64(read), skipped})
+				require.Equal(t, []record.Offset{10, 10, 10}, w.committed())
+			})
+		}
+	}
+}
+
+func TestACursorPassesAPartitionThatIsDeletedToItsEnd(t *testing.T) {
+	withWindowTopic(t, 2, func(t *testing.T, w *windowTopic) {
+		w.put(0, 10, "a")
+		w.read()
+		w.put(1, 10, "b", "c")
+		change := entry.TopicChange{Op: entry.Trim, Name: "orders:1", First: 2, Floor: w.m.Next}
+		require.Equal(t, machine.Accepted, w.apply(entry.ChangeTopic(change)).Change)
+		require.EqualValues(t, 2, w.take(5, 0).Skipped)
+		require.Zero(t, w.take(5, time.Second).Skipped)
+		require.Equal(t, []record.Offset{1, 2}, w.committed())
 	})
 }
 
@@ -169,7 +332,7 @@ func TestANewLeaderDoesNotTakeABareNameForPartitionZero(t *testing.T) {
 			if isTakeOver {
 				ctx, release := r.topics.WhileUnpartitioned(r.ctx, "orders")
 				defer release()
-				_, err = d.TakeOver(ctx, alice, billing, "", 0)
+				_, err = d.TakeOver(ctx, alice, only(billing), "", 0)
 			} else {
 				_, err = d.ChangeAll(r.ctx, alice, billing, dispatch.Change{Op: entry.Rewind, Offset: new(record.Offset(1))})
 			}

@@ -114,7 +114,6 @@ type Packer struct {
 	purged       atomic.Uint64 // the newest purge that all files of this node satisfy
 	isFlushDue   atomic.Bool   // FlushSoon was called
 	shortage     atomic.Pointer[Shortage]
-	swaps        swapWatch
 	flushTo      atomic.Uint64 // the highest argument of FlushTo
 	isBuilding   atomic.Bool
 	awaitsVoters atomic.Bool                              // the purge needs a pass that topic blocks dispute

@@ -82,6 +82,9 @@ func (s *State) applyDone(mark record.Mark, appended int64, first record.Offset)
 
 // applyMark carries out a mark. isCurrent says that it has had its consumer's epoch.
 func (s *State) applyMark(mark record.Mark, isCurrent bool, letter record.Offset) {
+	for other := range mark.OtherMarks() {
+		s.applyMark(other, isCurrent, 0)
+	}
 	if t, ok := s.m.Topic(mark.Topic); ok && mark.Offset <= t.Next && s.adoptEpoch(&mark, isCurrent) {
 		s.edit.Mark(mark, letter) // the jobs of lost marks stay unfinished, and hold back no later ones
 	}

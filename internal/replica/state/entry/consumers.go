@@ -191,7 +191,7 @@ func (c *ConsumerChange) hasValidScope() bool {
 	if c.Queue && slices.ContainsFunc(c.Starts, func(s PartitionStart) bool { return s.Clean != 0 }) {
 		return false
 	}
-	return record.BaseTopic(c.Topic) == c.Topic && c.Op != TakeOver && c.Op < Restore
+	return record.BaseTopic(c.Topic) == c.Topic && c.Op < Restore
 }
 
 func (c *ConsumerChange) String() string {

@@ -11,7 +11,16 @@ import (
 //
 //	mark      consumer | epoch u64 | offset u64 | action u8 | attempt u8 | due u32
 //	consumer  is a queue u8 | length u8 | topic name | length u8 | name
-const markFixedBytes = 3 + 8 + 8 + 1 + 1 + 4
+//
+// From format 6 on, a cursor's mark may cover several partitions:
+//
+//	whole mark  5 | through u64 | length u32 | record.Others | mark
+const (
+	markFixedBytes = 3 + 8 + 8 + 1 + 1 + 4
+
+	wholeMark           = 5
+	wholeMarkFixedBytes = 1 + 8 + 4
+)
 
 const (
 	// MaxMarks is how many jobs a call may name, and how many marks a batch of format 2 may have.
@@ -26,6 +35,9 @@ func MarksSize(marks ...record.Mark) (size int) {
 		m := &marks[i]
 		if isJobMark(m) {
 			size += maxJobMarkBytes + len(m.Reason)
+		}
+		if m.Through != 0 {
+			size += wholeMarkFixedBytes + len(m.Others)
 		}
 		sharesNames := isJobMark(m) && i > 0 && isSameQueue(m, &marks[i-1])
 		if !sharesNames {
@@ -55,7 +67,7 @@ func CheckMarks(marks ...record.Mark) error {
 		switch {
 		case m.Action > record.LastAction || !m.Queue && m.Action != record.Done:
 			return &record.InvalidError{Field: "action", Why: fmt.Sprintf("a %s has no action %d", m.Kind(), m.Action)}
-		case m.Time < 0 || len(m.Reason) > record.MaxJobError || lacksNumber:
+		case m.Time < 0 || len(m.Reason) > record.MaxJobError || lacksNumber || !m.HasValidOthers():
 			return &record.InvalidError{Field: "action", Why: fmt.Sprintf("the arguments of action %d are malformed", m.Action)}
 		case i == 0 || m.Consumer != marks[i-1].Consumer:
 			if err := m.Check(); err != nil {
@@ -83,6 +95,10 @@ func appendMark(dst []byte, m, previous *record.Mark) []byte {
 	if isJobMark(m) {
 		return appendJobMark(dst, *m, previous)
 	}
+	if m.Through != 0 {
+		dst = AppendU64(append(dst, wholeMark), uint64(m.Through))
+		dst = append(binary.LittleEndian.AppendUint32(dst, uint32(len(m.Others))), m.Others...)
+	}
 	dst = AppendU64(appendConsumer(dst, m.Consumer), m.Epoch, uint64(m.Offset))
 	return binary.LittleEndian.AppendUint32(append(dst, byte(m.Action), m.Attempt), m.Due)
 }
@@ -99,6 +115,12 @@ func (f *Fields) consumer() record.Consumer {
 func (f *Fields) mark(previous *record.Mark) (m record.Mark) {
 	if len(f.Rest) > 0 && f.Rest[0] == jobMark {
 		return f.jobMark(previous)
+	}
+	if len(f.Rest) > 0 && f.Rest[0] == wholeMark {
+		f.U8()
+		m.Through = record.Position(f.U64())
+		m.Others = record.Others(f.Take(int(f.U32())))
+		f.Short = f.Short || m.Through == 0
 	}
 	if previous != nil {
 		m.Consumer = previous.Consumer

@@ -72,7 +72,7 @@ func (c Control) NeededFormat() int {
 		return Format6
 	case c.CutChecks() != nil, c.Erase != nil && (c.Erase.Time != 0 || c.Erase.Searched != ""):
 		return Format5
-	case c.Consumer != nil && c.Consumer.Op == NoteDeleted:
+	case c.Consumer != nil && (c.Consumer.Op == NoteDeleted || c.Consumer.Op == TakeOver && c.Consumer.IsWhole):
 		return Format6
 	case c.Keep != nil && c.Keep.Op >= NoteStart, c.Consumer != nil && c.Consumer.IsByReader:
 		return Format6
@@ -127,6 +127,9 @@ func (h *Batch) NeededFormat() int {
 }
 
 func markFormat(m *record.Mark) int {
+	if m.Through != 0 {
+		return Format6
+	}
 	if m.Action == record.Cancel && m.Expired && m.End != 0 { // older formats would count one lost job for the whole range
 		return Format6
 	}
@@ -139,6 +142,8 @@ func partFormat(p *record.Part) int {
 	switch {
 	case p.Refused:
 		return 0
+	case p.Done != nil && p.Done.Through != 0:
+		return Format6
 	case isTransactional, hasNewCondition, p.Frames != nil:
 		return Format5
 	case record.IsLarge(len(p.Records)) && p.Kafka == nil: // a leader of format 4 has refused a Kafka client's itself

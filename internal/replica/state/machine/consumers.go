@@ -232,6 +232,12 @@ func (m *Machine) createConsumer(change *entry.ConsumerChange, result *Result) V
 		// One entry creates the queues of all partitions, and released workers tell jobs apart by offset and epoch alone.
 		c.Epoch = mix(m.Hash, uint64(partition))
 	}
+	if !c.Queue && change.Op == entry.Ensure && s.Format >= entry.Format6 {
+		// A topic token depends on the set of the partitions' epochs, and must outlast a growth.
+		if first := s.consumers.Get(record.Consumer{Topic: record.BaseTopic(c.Topic), Name: c.Name}); first != nil {
+			c.Epoch = first.Epoch
+		}
+	}
 	if s.compactsJobs(c.Consumer) {
 		return CompactsJobs
 	}

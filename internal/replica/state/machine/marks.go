@@ -66,6 +66,8 @@ func (m *Machine) judgeMark(mark *record.Mark) Verdict {
 		return AlreadyDone
 	case v == Accepted && m.topics.isUsedByGroup(c):
 		return GroupNotEmpty
+	case v == Accepted && mark.Others != "":
+		return m.judgeOthers(mark)
 	case v != Accepted || c.Jobs == nil:
 		return v
 	case mark.Action == record.Tick:
@@ -75,12 +77,53 @@ func (m *Machine) judgeMark(mark *record.Mark) Verdict {
 	return VerdictOf(c.Jobs.Judge(mark, &rules))
 }
 
+// judgeOthers returns Accepted if each further partition of a mark accepts its part, or has passed it.
+func (m *Machine) judgeOthers(mark *record.Mark) Verdict {
+	for other := range mark.OtherMarks() {
+		if v := m.judgeMark(&other); v != Accepted && v != AlreadyDone {
+			return v
+		}
+	}
+	return Accepted
+}
+
+// isPartlyDone reports whether an accepted mark is that of a cursor's batch, of which some records are finished.
+func (m *Machine) isPartlyDone(mark *record.Mark) bool {
+	for other := range mark.OtherMarks() {
+		// Here all of the batch's records may be finished, since the last one lies in another partition.
+		if other.Span > 0 && m.topics.consumers.Get(other.Consumer).Next > other.Offset-record.Offset(other.Span) {
+			return true
+		}
+	}
+	return mark.Span > 0 && mark.IsPartlyDone(m.topics.consumers.Get(mark.Consumer).Next)
+}
+
+// applyWhole carries out a cursor's mark in all of its partitions or in none, and returns the verdict on its last record. The others
+// move even if that record is finished: a mark with an earlier position may have had the same one.
+func (m *Machine) applyWhole(mark *record.Mark, result *Result) Verdict {
+	if v := m.judgeOthers(mark); v != Accepted {
+		return v
+	}
+	v := m.applyMarks(nil, []record.Mark{*mark}, 0, result)[0]
+	if v == Accepted || v == AlreadyDone {
+		for other := range mark.OtherMarks() {
+			m.applyMarks(nil, []record.Mark{other}, 0, result)
+		}
+	}
+	return v
+}
+
 // decideMarks returns the verdicts on a batch of marks, and carries them out one by one.
 func (m *Machine) decideMarks(marks []record.Mark, result *Result) Outcome {
 	o := Outcome{Marks: make([]Verdict, 0, len(marks))}
 	for len(marks) > 0 {
+		if marks[0].Others != "" {
+			o.Marks = append(o.Marks, m.applyWhole(&marks[0], result))
+			marks = marks[1:]
+			continue
+		}
 		n := 1
-		for n < len(marks) && marks[n].Consumer == marks[0].Consumer {
+		for n < len(marks) && marks[n].Consumer == marks[0].Consumer && marks[n].Others == "" {
 			n++
 		}
 		o.Marks = m.applyMarks(o.Marks, marks[:n], 0, result)
@@ -91,6 +134,10 @@ func (m *Machine) decideMarks(marks []record.Mark, result *Result) Outcome {
 
 // applyDone carries out the mark of a group whose first record has the given offset.
 func (m *Machine) applyDone(b *entry.Batch, mark record.Mark, first record.Offset, result *Result) {
+	if mark.Others != "" {
+		m.applyWhole(&mark, result)
+		return
+	}
 	if mark.Action == record.GiveUp || mark.Action == record.Bury {
 		// The time of death comes from the entry. A node's own clock would make the tables differ (I2).
 		mark.Time = record.Millis(b.Timestamp / int64(time.Millisecond))

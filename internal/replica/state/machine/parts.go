@@ -184,7 +184,7 @@ func (m *Machine) judgeGroup(b *entry.Batch, from, to int, out []PartOutcome) {
 		}
 		return
 	}
-	if done := group[0].Done; done != nil && done.Span > 0 && done.IsPartlyDone(m.topics.consumers.Get(done.Consumer).Next) {
+	if done := group[0].Done; done != nil && m.isPartlyDone(done) {
 		// Another instance has appended the outputs of the batch's first records, and this group would repeat them. After
 		// AlreadyDone, the client would skip the rest. A conflict comes first, since clients already handle it.
 		refuse(Moved, 0, 0)

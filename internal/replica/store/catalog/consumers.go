@@ -64,7 +64,6 @@ func (cs *Consumers) clear() {
 
 // show replaces one consumer, or removes it if state is nil; mu is held.
 func (cs *Consumers) show(name record.Consumer, state *machine.Consumer) {
-	cs.watches.noteConsumer(name, state)
 	s, exists := cs.all.Get(namedConsumer{name: name})
 	var old *machine.Consumer
 	if exists {
@@ -74,6 +73,7 @@ func (cs *Consumers) show(name record.Consumer, state *machine.Consumer) {
 			s.moved.Fire()
 		}
 	}
+	cs.watches.noteConsumer(name, old, state)
 	if name.Queue {
 		cs.owners.Replace(old, state)
 	}
@@ -193,7 +193,7 @@ func (cs *Consumers) Find(name record.Consumer) (ConsumerView, error) {
 		return ConsumerView{Topic: t}, err
 	}
 	quota := cs.owners.Quota(&cs.c.summary, s.state)
-	isUsed := s.state.Committed.IsLast && cs.groups.rows[name.Name].MemberCount > 0
+	isUsed := cs.isUsedByGroup(s.state)
 	return ConsumerView{t, s.state, quota, cs.c.summary.Format, isUsed, s.changed.Next(), s.moved.Next(), cs.c.slots[name.Topic].grew.Next()}, nil
 }
 

@@ -86,7 +86,7 @@ type backlog struct {
 
 func (cs *Consumers) backlogOf(t *Topic, consumer *machine.Consumer, isWhole bool) backlog {
 	b := backlog{records: &cs.c.Records, topic: t, consumer: consumer, end: t.ReadEnd()}
-	if isWhole && keepsOrder(t, consumer) {
+	if isWhole && keepsOrder(consumer) {
 		b.end = cs.c.wholeReadEnd(t)
 	}
 	if t.Transactions.IsUsed {
@@ -99,11 +99,11 @@ func (cs *Consumers) backlogOf(t *Topic, consumer *machine.Consumer, isWhole boo
 }
 
 // keepsOrder reports whether a consumer of the whole topic gets each key's records in order, also across partitions.
-func keepsOrder(t *Topic, c *machine.Consumer) bool {
+func keepsOrder(c *machine.Consumer) bool {
 	if c.Queue {
 		return c.ByKey && !c.Paused
 	}
-	return t.HasPartitionedKeys() && !IsCommit(c)
+	return !IsCommit(c)
 }
 
 // wholeReadEnd returns the first offset of t that lies at or behind an open record of any partition of its topic, or t.Next.

@@ -42,6 +42,8 @@ type Query struct {
 	Position record.Position
 	// Offsets has an offset for some partitions, by number. The others are read whole. If it is not nil, Position is ignored.
 	Offsets map[int]record.Offset
+	// CleanOffsets has the lowest clean offsets of a reader's earlier reads, for some partitions (K2).
+	CleanOffsets map[int]record.Offset
 
 	// From and Until narrow the range at its older and its newer end. They exclude Offsets. With Until, a forward reader
 	// does not follow the topic. Such a range has all plain and committed records that precede its end when it begins.
@@ -356,6 +358,9 @@ func (r *Reader) add(t Topic, isFirst bool) {
 	start, hasStart := r.span.starts[partitionOf(t.Name)]
 	if r.query.Clean != nil && r.resumed == nil && partitionOf(t.Name) == 0 {
 		p.lowestClean = min(p.lowestClean, *r.query.Clean)
+	}
+	if clean, ok := r.query.CleanOffsets[partitionOf(t.Name)]; ok {
+		p.lowestClean = min(p.lowestClean, clean)
 	}
 	switch {
 	case !isFirst:

@@ -2,6 +2,7 @@ package catalog
 
 import (
 	"context"
+	"math"
 	"slices"
 
 	"github.com/logd-io/logd/internal/base/wait"
@@ -37,7 +38,11 @@ type PartitionNews struct {
 	Changed []int           // these are new, or have got records, or the consumer has changed there
 	Version uint64          // for the next call
 	Next    <-chan struct{} // closed when there is further news
+	Moved   <-chan struct{} // closed only at a new partition, and when the consumer gets a new epoch or is deleted in any
 }
+
+// NoPartitionNews is the Version for a caller that wants only the channels.
+const NoPartitionNews = math.MaxUint64
 
 // WatchPartitions returns what has happened since a Version to a consumer with a bare topic. For 0, every partition has changed.
 // So a call that serves all partitions needs one channel, and no lookup for an idle partition.
@@ -55,9 +60,10 @@ func (cs *Consumers) WatchPartitions(name record.Consumer, since uint64) Partiti
 			cs.watches.add(name, w)
 		}
 	}
-	news := PartitionNews{Count: len(w.versions), Version: cs.watches.version, Next: w.changed.Next()}
+	news := PartitionNews{Count: len(w.versions), Version: cs.watches.version, Next: w.changed.Next(), Moved: w.moved.Next()}
 	if !isKept {
 		news.Next = cs.c.changed.Next()
+		news.Moved = news.Next
 	}
 	for partition, version := range w.versions {
 		if version > since {
@@ -72,7 +78,7 @@ func (cs *Consumers) Note(name record.Consumer) {
 	cs.c.mu.Lock()
 	defer cs.c.mu.Unlock()
 	if s, exists := cs.all.Get(namedConsumer{name: name}); exists {
-		cs.watches.noteConsumer(name, s.state)
+		cs.watches.noteConsumer(name, s.state, s.state)
 	}
 }
 
@@ -85,6 +91,7 @@ type partitionWatches struct {
 type partitionWatch struct {
 	versions []uint64 // of each partition's last change
 	changed  wait.Signal
+	moved    wait.Signal
 }
 
 func (ws *partitionWatches) add(name record.Consumer, w *partitionWatch) {
@@ -101,6 +108,7 @@ func (ws *partitionWatches) note(w *partitionWatch, partition int) {
 	ws.version++
 	for len(w.versions) <= partition {
 		w.versions = append(w.versions, ws.version)
+		w.moved.Fire()
 	}
 	w.versions[partition] = ws.version
 	w.changed.Fire()
@@ -117,8 +125,8 @@ func (ws *partitionWatches) noteRow(row string) {
 	}
 }
 
-// noteConsumer notes a consumer's new state, which is nil after its deletion.
-func (ws *partitionWatches) noteConsumer(name record.Consumer, state *machine.Consumer) {
+// noteConsumer notes a consumer's new state, which is nil after its deletion. old is nil for a new consumer.
+func (ws *partitionWatches) noteConsumer(name record.Consumer, old, state *machine.Consumer) {
 	base, partition, _ := record.SplitPartition(name.Topic)
 	name.Topic = base
 	w := ws.byTopic[base][name]
@@ -126,6 +134,9 @@ func (ws *partitionWatches) noteConsumer(name record.Consumer, state *machine.Co
 		return
 	}
 	ws.note(w, partition)
+	if old == nil || state == nil || old.Epoch != state.Epoch {
+		w.moved.Fire()
+	}
 	if state == nil {
 		delete(ws.byTopic[base], name)
 	}
