@@ -1,6 +1,7 @@
 package deletions
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -69,12 +70,14 @@ func (w *world) checkRenewedTombstones(t *topic, s *seenTopic) {
 // scannedKey is what a reader of the whole topic concludes about a key.
 type scannedKey struct {
 	exists, isRefused bool
+	partition         int32 // of its last record
+	offset            uint64
 }
 
 func scanKey(ctx context.Context, t *client.Topic, key string) (s scannedKey, _ error) {
-	err := t.Scan(ctx, client.Range{}, func(r *logv1.Record) error {
+	err := t.ScanPartitions(ctx, client.Range{}, func(partition *uint32, r *logv1.Record) error {
 		if string(r.Key) == key {
-			s.exists = !r.Tombstone
+			s = scannedKey{exists: !r.Tombstone, partition: int32(*cmp.Or(partition, new(uint32))), offset: r.Offset}
 		}
 		return nil
 	})
@@ -85,24 +88,26 @@ func scanKey(ctx context.Context, t *client.Topic, key string) (s scannedKey, _ 
 	return s, err
 }
 
-// checkScannedKey follows: if the lost record is a tombstone, "streams, lists and cursors" of the bare name stop too. latest is
+// checkScannedKey follows: a reader of the whole topic "never ends with a doubtful value". It leaves that out, or stops. latest is
 // the key's last append, in the partition holder.
 func (w *world) checkScannedKey(first *topic, s *seenTopic, holder *topic, latest *item) {
-	partitions := w.partitionsOf(first.name)
-	hasLostTombstone := slices.ContainsFunc(partitions, func(t *topic) bool {
-		return slices.ContainsFunc(t.records[:t.lowest], func(r *item) bool { return r.isTombstone })
-	})
-	hasOutdated := slices.ContainsFunc(partitions, func(t *topic) bool { return w.hasOutdatedFrom(t, 0) })
-	// A null value that was cut before it became a tombstone has deleted nothing.
-	isDeleted := latest != nil && latest.isTombstone && latest.changedAt.IsZero()
-	switch scanned := s.whole.scanned; {
-	case w.hasUncheckedCuts(first):
-	case scanned.isRefused && hasLostTombstone && hasOutdated:
-		w.counts["revived key"]++ // the leader could not append the tombstone again
+	if s.skipsScan || latest == nil {
+		return
+	}
+	mayStop := w.hasUncheckedCuts(first) || slices.ContainsFunc(w.partitionsOf(first.name), func(t *topic) bool { return w.hasOutdatedFrom(t, 0) })
+	scanned := s.whole.scanned
+	endsWithLatest := scanned.exists && scanned.partition == holder.number() && scanned.offset == latest.offset
+	isLost := latest.offset < holder.lowest
+	switch {
+	case scanned.isRefused && mayStop:
 	case scanned.isRefused:
 		w.violation("cannot be read", "all of %s", first.name)
-	case scanned.exists && isDeleted && latest.offset < holder.lowest:
+	case isLost && scanned.exists && !endsWithLatest:
 		w.violation("exists again", "key %s in a scan of %s, after the loss of %s", s.key, first.name, describeRecord(holder, latest))
+	case latest.isReadable() && !latest.isTombstone && !latest.isErased && !endsWithLatest:
+		w.violation("wrong key", "a scan of %s should end with %s for %s", first.name, describeRecord(holder, latest), s.key)
+	default:
+		w.countIf("replaced value left out", isLost && s.whole.isRefused)
 	}
 }
 

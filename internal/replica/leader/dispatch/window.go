@@ -170,7 +170,7 @@ func readerFrom(topics *catalog.Catalog, partitions []catalog.Topic, from []reco
 		offsets[partition] = offset
 	}
 	return topics.Records.NewReader(catalog.Query{
-		Topic: record.BaseTopic(partitions[0].Name), Partition: catalog.AllPartitions, Offsets: offsets, Patience: pack.NoWait,
+		Topic: record.BaseTopic(partitions[0].Name), Partition: catalog.AllPartitions, Offsets: offsets, WithReplaced: true, Patience: pack.NoWait,
 	})
 }
 

@@ -1,6 +1,8 @@
 package entry
 
 import (
+	"slices"
+
 	"github.com/logd-io/logd/internal/replica/state/row"
 	"github.com/logd-io/logd/internal/wire/record"
 )
@@ -20,6 +22,8 @@ type Doubts struct {
 	Partition                     uint64 // its id
 	DoubtfulBefore, RevivedBefore record.Offset
 	DoubtfulOnly, RevivedOnly     DoubtRanges // as in DoubtSet
+	// IsExact says that each value among the doubtful offsets does lose a later record of its key. It needs format 6.
+	IsExact bool
 }
 
 func (k *CutCheck) fields(c *row.Codec) {
@@ -31,7 +35,12 @@ func (k *CutCheck) fields(c *row.Codec) {
 		row.Int(c, 3, &d.RevivedBefore)
 		c.String(4, (*string)(&d.DoubtfulOnly))
 		c.String(5, (*string)(&d.RevivedOnly))
+		c.Bool(6, &d.IsExact)
 	})
+}
+
+func (k *CutCheck) hasExactDoubts() bool {
+	return slices.ContainsFunc(k.Doubts, func(d Doubts) bool { return d.IsExact })
 }
 
 // CutChecks returns the checks that the entry carries.

@@ -53,6 +53,9 @@ func (d DoubtSet) Union(other DoubtSet) DoubtSet {
 	return doubtOf(slices.AppendSeq(slices.Collect(d.ranges()), other.ranges()), MaxDoubtRanges)
 }
 
+// RangeCount returns the number of ranges in d. If that is below the limit of DoubtAt or Union, those have added no offsets.
+func (d DoubtSet) RangeCount() int { return len(slices.Collect(d.ranges())) }
+
 // ranges yields the offsets in ascending order.
 func (d DoubtSet) ranges() iter.Seq[offsetRange] {
 	return func(yield func(offsetRange) bool) {

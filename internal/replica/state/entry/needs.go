@@ -66,7 +66,7 @@ func DoubtsFormat(c record.TopicConfig, doubtfulBefore, revivedBefore record.Off
 // NeededFormat returns the format that c needs. The switch itself needs none.
 func (c Control) NeededFormat() int {
 	switch {
-	case c.Jump != nil:
+	case c.Jump != nil, slices.ContainsFunc(c.CutChecks(), (*CutCheck).hasExactDoubts):
 		return Format6
 	case c.Erase != nil && (c.Erase.IsAll || c.Erase.Followed != 0 || c.Erase.Keys != nil):
 		return Format6

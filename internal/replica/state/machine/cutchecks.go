@@ -58,7 +58,7 @@ func (s *topics) raiseDoubts(check *entry.CutCheck) {
 		}
 		// A salvage may have lost the newest records. The records that then get their offsets are in no doubt.
 		t := s.byID.Edit(d.Partition)
-		t.Keys.doubt(entry.DoubtSet{Before: min(d.DoubtfulBefore, t.Next), Only: d.DoubtfulOnly})
+		t.Keys.doubt(entry.DoubtSet{Before: min(d.DoubtfulBefore, t.Next), Only: d.DoubtfulOnly}, d.IsExact)
 		t.Keys.revive(entry.DoubtSet{Before: min(d.RevivedBefore, t.Next), Only: d.RevivedOnly})
 	}
 }
@@ -68,7 +68,7 @@ func (k *Keys) revive(added entry.DoubtSet) {
 	all := k.Partition.Revived().Union(added)
 	k.Partition.RevivedBefore = all.Before
 	k.Partition.revivedOnly = all.Only
-	k.doubt(all)
+	k.doubt(all, false)
 }
 
 // inheritDoubts gives a copy the doubts of its source. A topic without keys takes them too, since it may get keys later.

@@ -50,6 +50,8 @@ type PartitionKeys struct {
 	RevivedBefore record.Offset
 	// These narrow the two offsets down to single values, as in entry.DoubtSet. Only checked cuts set them.
 	doubtfulOnly, revivedOnly entry.DoubtRanges
+	// isDoubtExact says that each doubtful value has lost a later record of its key for certain. It is false before format 6.
+	isDoubtExact bool
 	// LateBefore is the offset below which a record may have been copied after newer ones of other partitions.
 	LateBefore record.Offset
 }
@@ -68,11 +70,17 @@ func (p *PartitionKeys) fields(c *row.Codec) {
 	row.Int(c, 11, &p.RevivedBefore)
 	c.String(12, (*string)(&p.doubtfulOnly))
 	c.String(13, (*string)(&p.revivedOnly))
+	c.Bool(14, &p.isDoubtExact)
 }
 
 // Doubtful returns the offsets of the values that may not be the newest of their keys.
 func (p *PartitionKeys) Doubtful() entry.DoubtSet {
 	return entry.DoubtSet{Before: p.DoubtfulBefore, Only: p.doubtfulOnly}
+}
+
+// IsReplaced reports whether the value at an offset is known to have lost a later record of its key to a cut.
+func (p *PartitionKeys) IsReplaced(offset record.Offset) bool {
+	return p.isDoubtExact && p.Doubtful().Has(offset)
 }
 
 // Revived returns the offsets of the values that may have lost their tombstones.
@@ -135,10 +143,17 @@ func (t *Topic) noteSkip(at record.Position) {
 }
 
 // doubtBefore makes all values below an offset doubtful.
-func (k *Keys) doubtBefore(offset record.Offset) { k.doubt(entry.DoubtSet{Before: offset}) }
+func (k *Keys) doubtBefore(offset record.Offset) { k.doubt(entry.DoubtSet{Before: offset}, false) }
 
-func (k *Keys) doubt(added entry.DoubtSet) {
-	all := k.Partition.Doubtful().Union(added)
+// doubt makes more values doubtful. isExact is as in entry.Doubts.
+func (k *Keys) doubt(added entry.DoubtSet, isExact bool) {
+	known := k.Partition.Doubtful()
+	all := known.Union(added)
+	if all != known {
+		// Readers leave out the values of an exact doubt. So one guess among them, or one closed gap, would hide a live record.
+		hasNoGuess := isExact && (k.Partition.isDoubtExact || all == added)
+		k.Partition.isDoubtExact = hasNoGuess && all.RangeCount() < entry.MaxDoubtRanges
+	}
 	k.Partition.DoubtfulBefore = all.Before
 	k.Partition.doubtfulOnly = all.Only
 }

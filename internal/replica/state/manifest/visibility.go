@@ -30,8 +30,6 @@ type Visibility struct {
 	erasedEarlier  Erasures
 	abortedEarlier Aborted
 	purged         *PurgedErasures
-
-	revivedBefore record.Offset // see WithRevived
 }
 
 // Partition is what Visibility needs to know of a partition's replicated state.
@@ -149,13 +147,6 @@ type Frame struct {
 	Position record.Position // of its first record
 }
 
-// WithRevived returns v for a partition whose values below an offset may have lost their tombstones in other partitions. A
-// reader of the whole topic must look at the key of each of those values (K5).
-func (v Visibility) WithRevived(before record.Offset) Visibility {
-	v.revivedBefore = before
-	return v
-}
-
 // ShowsAsStored reports whether a reader that wants a range of offsets gets every record of a frame exactly as it is stored.
 // Only then may the frame leave the node undecoded, since its receiver can read all of it. In doubt it returns false, and the
 // reader gets the records from Show. So whatever Show or End learn to hide must make it return false too.
@@ -168,7 +159,7 @@ func (v Visibility) ShowsAsStored(f Frame, wanted Range) bool {
 		return false
 	case f.Count != uint64(to-from): // the receiver numbers the records by counting them
 		return false
-	case from < max(v.partition.Nulls.End, v.revivedBefore): // only the records tell whether one is a null value, or revived
+	case from < v.partition.Nulls.End: // only the records tell whether one is a null value
 		return false
 	}
 	return !v.Hides(from, to)

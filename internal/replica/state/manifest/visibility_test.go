@@ -57,17 +57,16 @@ func TestAFrameLeavesOnlyIfAllItsRecordsAreShownAsStored(t *testing.T) {
 	type question struct {
 		manifest.Manifest
 		manifest.Partition
-		frame   manifest.Frame
-		wanted  manifest.Range
-		revived record.Offset
+		frame  manifest.Frame
+		wanted manifest.Range
 	}
 	ask := func(change func(*question)) bool {
 		// Each limit touches the frame.
-		q := question{frame: frame, wanted: frame.Offsets, revived: 10}
+		q := question{frame: frame, wanted: frame.Offsets}
 		q.Partition = manifest.Partition{ID: 1, Next: 20, Floor: 110, Nulls: manifest.Nulls{End: 10}}
 		q.Erasures = slices.Concat(erasureOf(1, 9), erasureOf(1, 20), erasureOf(2, 15))
 		change(&q)
-		return q.Visibility(q.Partition).WithRevived(q.revived).ShowsAsStored(q.frame, q.wanted)
+		return q.Visibility(q.Partition).ShowsAsStored(q.frame, q.wanted)
 	}
 	require.True(t, ask(func(*question) {}))
 	for name, change := range map[string]func(*question){
@@ -78,7 +77,6 @@ func TestAFrameLeavesOnlyIfAllItsRecordsAreShownAsStored(t *testing.T) {
 		"the range's start":          func(q *question) { q.wanted.From++ },
 		"the range's end":            func(q *question) { q.wanted.To-- },
 		"a null value":               func(q *question) { q.Nulls.End++ },
-		"a revived value":            func(q *question) { q.revived++ },
 		"a hole":                     func(q *question) { q.frame.Count-- },
 	} {
 		require.False(t, ask(change), name)

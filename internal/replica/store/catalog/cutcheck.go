@@ -154,7 +154,7 @@ func (s *cutSearch) lookUp(ctx context.Context) error {
 			return err
 		}
 	}
-	// Streams and cursors stop only for tombstones, of which there may be far fewer.
+	// There may be far fewer tombstones, and the leader must know those to append them again.
 	s.assumeOutdated()
 	isDone, err := s.judgeAll(ctx, s.lost, true, s.judge)
 	if !isDone && err == nil {
@@ -278,6 +278,7 @@ func (s *cutSearch) result() *entry.CutCheck {
 		if knownDoubtful.Union(doubtful) != knownDoubtful || knownRevived.Union(revived) != knownRevived {
 			check.Doubts = append(check.Doubts, entry.Doubts{
 				Partition: p.ID, DoubtfulBefore: doubtful.Before, DoubtfulOnly: doubtful.Only, RevivedBefore: revived.Before, RevivedOnly: revived.Only,
+				IsExact: s.doubtful[p.ID].allBefore == 0 && doubtful.RangeCount() < maxRanges && p.c.Format() >= entry.Format6,
 			})
 		}
 	}

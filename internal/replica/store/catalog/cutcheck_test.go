@@ -1,9 +1,9 @@
 package catalog_test
 
 import (
-	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 
@@ -162,7 +162,8 @@ func TestRandomCutsRefuseExactlyTheOutdatedValues(t *testing.T) {
 	refusals := 0
 	for seed := range uint64(30) {
 		random := rand.New(rand.NewPCG(seed, 0))
-		s := openForCuts(t, 4, record.KeysHistory)
+		mode := []record.KeyMode{record.KeysHistory, record.KeysNewest}[seed%2]
+		s := openForCuts(t, 4, mode)
 		var all []*written
 		var late [][]byte // entries that were checked at an earlier step
 		for range 60 {
@@ -199,21 +200,109 @@ func TestRandomCutsRefuseExactlyTheOutdatedValues(t *testing.T) {
 			}
 			for key, w := range newestLeft {
 				page, readErr := s.Keys.ReadNewestOfAll(s.partition(0).ID, [][]byte{[]byte(key)}, 0)
-				streamErr := s.Keys.CheckRevived(s.partition(w.partition).ID, &w.Batch)
-				isRevived := errors.As(streamErr, new(*catalog.RevivedKeyError))
 				switch {
 				case w.isTombstone:
-					require.NoError(t, errors.Join(readErr, streamErr), "seed %d", seed)
+					require.NoError(t, readErr, "seed %d", seed)
 					require.Zero(t, page.Records[0].Count, "seed %d", seed)
 				case w != newest[key]:
 					refusals++
 					require.ErrorAs(t, readErr, new(*catalog.DoubtfulKeyError), "seed %d", seed)
-					require.True(t, isRevived || !newest[key].isTombstone, "seed %d: key %s is back: %v", seed, key, streamErr)
 				default:
-					require.NoError(t, errors.Join(readErr, streamErr), "seed %d: key %s has its newest record", seed, key)
+					require.NoError(t, readErr, "seed %d: key %s has its newest record", seed, key)
 				}
 			}
+
+			// A reader that has got a key's last record must have got the newest. It may lack only values that were replaced.
+			isOutdated := func(key string) bool { return newestLeft[key] != newest[key] && !newestLeft[key].isTombstone }
+			left := slices.DeleteFunc(slices.Clone(all), func(w *written) bool { return w.isGone })
+			isBackward := random.IntN(2) == 0
+			if isBackward {
+				slices.Reverse(left)
+			}
+			got, err := s.positionsOf(whole(isBackward), 1+random.IntN(500))
+			for _, w := range left {
+				if len(got) > 0 && got[0] == w.Position {
+					require.False(t, isOutdated(w.key) && w == newestLeft[w.key], "seed %d: key %s ends with an old value", seed, w.key)
+					got = got[1:]
+					continue
+				}
+				require.True(t, isOutdated(w.key) && !w.isTombstone, "seed %d: position %d is missing: %v", seed, w.Position, err)
+				if mode == record.KeysHistory {
+					require.ErrorAs(t, err, new(*catalog.RevivedKeyError), "seed %d", seed)
+					err = nil
+					break
+				}
+			}
+			require.NoError(t, err, "seed %d", seed)
+			require.Empty(t, got, "seed %d", seed)
 		}
 	}
 	require.Positive(t, refusals)
+}
+
+// positionsOf returns the positions that readers get up to the end or an error. A new reader continues after each page.
+func (s *store) positionsOf(q catalog.Query, pageBytes int) (positions []record.Position, _ error) {
+	for r := s.reader(q); ; r = s.resume(q, r) {
+		page, err := s.page(r, pageBytes)
+		if len(page) == 0 {
+			return positions, err
+		}
+		for _, b := range page {
+			for i := range record.Position(b.Count) {
+				if q.Backward {
+					i = record.Position(b.Count) - 1 - i
+				}
+				positions = append(positions, b.Position+i)
+			}
+		}
+	}
+}
+
+// K5
+func TestAReaderLeavesOutOnlyValuesThatAreReplacedForCertain(t *testing.T) {
+	t.Parallel()
+	checked := func(s *store) { s.do(s.checkedTrim(1, 1)) }
+	for name, c := range map[string]struct {
+		keys              record.KeyMode
+		cut               func(*store)
+		forward, backward []record.Position
+		stops             bool
+	}{
+		"newest":           {record.KeysNewest, checked, []record.Position{1, 3, 5}, []record.Position{5, 3, 1}, false},
+		"history":          {record.KeysHistory, checked, []record.Position{0, 1}, []record.Position{5, 3}, true},
+		"an unchecked cut": {record.KeysNewest, func(s *store) { s.trim(1, 1) }, []record.Position{0}, []record.Position{5}, true},
+		"written again": {record.KeysHistory, func(s *store) { checked(s); s.put(1, value("ann", 1)) },
+			[]record.Position{0, 1, 2, 3, 5, 6}, []record.Position{6, 5, 3, 2, 1, 0}, false},
+	} {
+		s := openForCuts(t, 2, c.keys)
+		s.put(0, value("ann", 1), value("bob", 1), value("ann", 1), value("cy", 1))
+		s.put(1, value("ann", 1), value("dan", 1))
+		c.cut(s)
+		for isBackward, want := range map[bool][]record.Position{false: c.forward, true: c.backward} {
+			got, err := s.positionsOf(whole(isBackward), 1<<20)
+			require.Equal(t, want, got, name)
+			if c.stops {
+				require.ErrorAs(t, err, new(*catalog.RevivedKeyError), name)
+			} else {
+				require.NoError(t, err, name)
+			}
+		}
+	}
+}
+
+func TestAReaderHidesNoValueBetweenTooManyDoubts(t *testing.T) {
+	t.Parallel()
+	s := openForCuts(t, 2, record.KeysNewest)
+	var old, replacing [][]byte
+	for i := range entry.MaxDoubtRanges + 1 {
+		old = append(old, value(fmt.Sprint("live", i), 1), value(fmt.Sprint(i), 1))
+		replacing = append(replacing, value(fmt.Sprint(i), 1))
+	}
+	s.put(0, old...)
+	s.put(1, replacing...)
+	for _, before := range []record.Offset{1000, entry.MaxDoubtRanges + 1} {
+		s.do(s.checkedTrim(1, before))
+		_, err := s.positionsOf(whole(false), 1<<20)
+		require.Equal(t, before > entry.MaxDoubtRanges, err != nil, "%v", err)
+	}
 }

@@ -112,9 +112,9 @@ func (f *Frame) isShownBy(rule manifest.Visibility) bool {
 }
 
 // frameRuleOf is visibilityOf for the question which frames may leave the node. It adds what a decoded read checks elsewhere:
-// the cluster's floor, and the values that may be revived.
+// the cluster's floor.
 func (v *View) frameRuleOf(t *Topic) manifest.Visibility {
 	own := t.Topic
 	own.Floor = max(t.Floor, v.Lowest)
-	return own.Visibility(&v.Manifest).WithRevived(t.Keys.Partition.RevivedBefore)
+	return own.Visibility(&v.Manifest)
 }

@@ -60,6 +60,9 @@ type Query struct {
 	// replaces Until if both have an end.
 	Bookmark string
 
+	// WithReplaced returns each stored value, whatever has become of its key's later records. For a queue, each is a job.
+	WithReplaced bool
+
 	Patience pack.Patience
 }
 
@@ -92,7 +95,8 @@ func (b PartitionBatch) PositionAfter() record.Position {
 }
 
 // Reader reads one partition or a whole topic in the order of positions, and follows the topic as it gets more partitions. It
-// returns no holes, and erased records as placeholders. One goroutine uses it. It needs no Close.
+// returns no holes, and erased records as placeholders. In a whole topic, it never ends with a value whose key has lost a later
+// record: it leaves that out, or returns a *RevivedKeyError (readerreplaced.go). One goroutine uses it. It needs no Close.
 //
 // Callers may rely on the order of each partition and of each key. The order between different keys of different partitions
 // is no promise, since partitions may one day lie in several logs.
@@ -185,7 +189,7 @@ func (r *Reader) LogEnd() record.Position { return r.logEnd }
 // while an open transaction keeps it from that end. For any other, the topic ends at its first open record.
 // The buffer function may provide the memory, as in Records.Read.
 //
-// Besides the errors above, it returns those of Records.Read, ErrUnfinished, and ErrNotFound once the topic is deleted. After an error, Read
+// Besides the errors above, it returns those of Records.Read and Keys.ReadKey, ErrUnfinished, and ErrNotFound once the topic is deleted. After an error, Read
 // may be called again, and skips nothing. It keeps what it has read so far, so with pack.NoWait it gets further each time.
 func (r *Reader) Read(maxBytes int, buffer func(int) []byte) ([]PartitionBatch, error) {
 	return r.ReadWithFrames(maxBytes, NoFrames, buffer)
@@ -210,7 +214,7 @@ func (r *Reader) ReadWithFrames(maxBytes int, frames FrameLimit, buffer func(int
 			if len(page) > 0 || err != nil {
 				return page, err
 			}
-			continue // it has only passed holes
+			continue // it has only passed holes or replaced values
 		}
 		fillErr := r.fill(maxBytes)
 		view := r.c.View()
@@ -222,7 +226,9 @@ func (r *Reader) ReadWithFrames(maxBytes int, frames FrameLimit, buffer func(int
 			r.merge.emptyPool() // the next read decodes it, or finds that it is deleted
 			continue
 		}
-		return r.takePage(view, fillErr)
+		if page, err := r.takePage(view, fillErr); page != nil || err != nil {
+			return page, err
+		}
 	}
 }
 
@@ -455,8 +461,7 @@ func (r *Reader) readDirectly(p *readPartition, maxBytes int, buffer func(int) [
 		head = r.merge.rankAt(page[len(page)-1].PositionAfter())
 	}
 	r.merge.move(p.mergedPartition, pieces[len(pieces)-1].Next(), head)
-	r.finishPage(page, horizons)
-	return page, nil
+	return r.deliver(page, horizons)
 }
 
 const (
@@ -521,6 +526,7 @@ func (r *Reader) explain(p *mergedPartition, err error) error {
 }
 
 // takePage returns the final batches of the pool. If fill has failed, those precede the failure, and the next call meets it again.
+// The page is empty at the end, and nil if the reader must go on.
 func (r *Reader) takePage(view *View, fillErr error) ([]PartitionBatch, error) {
 	first, ok := r.merge.pool.Min()
 	hasFinal := ok && first.rank <= r.merge.frontier()
@@ -543,8 +549,16 @@ func (r *Reader) takePage(view *View, fillErr error) ([]PartitionBatch, error) {
 		}
 		page = append(page, PartitionBatch{b.Batch, b.partition.number, b.partition.ID, b.frame})
 	}
-	r.finishPage(page, horizons)
-	return page, nil
+	return r.deliver(page, horizons)
+}
+
+// deliver returns what the caller gets of the batches that the merge has passed. That is nil if it must get none of them.
+func (r *Reader) deliver(batches []PartitionBatch, horizonSum uint64) ([]PartitionBatch, error) {
+	page, err := r.sift(batches)
+	if page != nil {
+		r.finishPage(page, horizonSum)
+	}
+	return page, err
 }
 
 // finishPage notes that the caller gets a page, and makes the bookmark that follows it.

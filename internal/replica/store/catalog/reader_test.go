@@ -78,7 +78,7 @@ func TestAnOldTrimDoesNotStopThePagesOfACompactedTopic(t *testing.T) {
 	for i, key := range []string{"a", "b", "b", "x", "y"} {
 		s.put(i/3, value(key, 10))
 	}
-	s.trim(1, 1)
+	s.do(s.checkedTrim(1, 1))
 	s.compact(0, false)
 	r := s.reader(whole(false))
 	for _, want := range []string{"0:0", "0:2", "1:1", ""} {

@@ -278,14 +278,14 @@ func TestAFrameWithANullValueIsDecodedOnceThatIsATombstone(t *testing.T) {
 
 // K5
 func TestAFrameWithARevivedValueIsDecoded(t *testing.T) {
-	s := openStore(t, record.TopicConfig{Partitions: 3, Keys: record.KeysHistory})
+	s := openStore(t, record.TopicConfig{Partitions: 3, Keys: record.KeysNewest})
 	s.allowFrames()
 	s.putFrame(0, value("ann", 1), value("bob", 1))
 	s.putFrame(0, value("cy", 1))
 	s.put(1, tombstoneOf("ann"))
 	require.Equal(t, "0:[0-2], 0:[2-3], 1:0tombstone", s.framesOf(s.reader(whole(false))))
 	s.do(s.checkedTrim(1, 1))
-	require.Equal(t, "0:0 1, 0:[2-3]", s.framesOf(s.reader(whole(false))))
+	require.Equal(t, "0:1, 0:2", s.framesOf(s.reader(whole(false))))
 }
 
 // The read calls its buffer function after it has chosen its files, unless the log's cache has the records.

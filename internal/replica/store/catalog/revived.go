@@ -1,28 +1,12 @@
 package catalog
 
 import (
-	"fmt"
 	"slices"
 
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/store/pack"
 	"github.com/logd-io/logd/internal/wire/record"
 )
-
-// RevivedKeyError stops a reader of a whole topic at a value whose tombstone may be gone from another partition.
-type RevivedKeyError struct {
-	Topic      string // the bare name
-	Partitions int    // how many the topic has
-	Partition  int
-	Offset     record.Offset
-	Key        []byte
-}
-
-func (e *RevivedKeyError) Error() string {
-	return fmt.Sprintf("key %.100q, at offset %d of %s, may have been deleted: another partition has lost tombstones to a trim or a size limit. "+
-		"Write or delete the key again, or read each partition by its name. 'logd key list -topic %s' names all such keys",
-		e.Key, e.Offset, record.PartitionName(e.Topic, e.Partition), e.Topic)
-}
 
 // CheckRevived returns a *RevivedKeyError for the first record of b that may bring a deleted key back: a value that may have
 // lost its tombstone, and whose key has no later record in any partition (K5). id is that of b's partition.
