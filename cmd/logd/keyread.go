@@ -90,9 +90,9 @@ key history -topic accounts -from 1200 -n 50 -format json ann`,
 
 func showHistory(ctx context.Context, key client.Key, o client.HistoryOptions, limit uint64, show showRecord) (err error) {
 	var shown uint64
-	for r, err := range key.HistoryWith(ctx, o) {
+	for found, err := range key.FindHistory(ctx, o) {
 		if err == nil {
-			err = show(&logv1.KeyResult{Record: r})
+			err = show(found)
 		}
 		shown++
 		if err != nil || shown == limit {

@@ -39,7 +39,7 @@ func TestPartitionsInCommands(t *testing.T) {
 		s.ok("topic set -partitions 2 grown")
 		s.ok("key put k v -topic grown:0")
 		for _, command := range []string{
-			"produce -expected-offset 2 b", "consume -f -from 0 -n 1", "key history k",
+			"produce -expected-offset 2 b", "consume -f -from 0 -until 1",
 			"cursor rewind -to 0 eu:20billing",
 			"audit digest " + digests, "audit verify " + digests + " -head " + head, "erase -offset 0",
 		} {
@@ -48,7 +48,7 @@ func TestPartitionsInCommands(t *testing.T) {
 		}
 		require.Contains(t, s.exitsWith(1, "topic trim -before 1 grown").stderr, "like grown:0")
 		s.ok("topic trim -before 1 grown:0")
-		for _, path := range []string{"/records/1", "/history/k", "/queues/q/jobs/0", "/locate?at=latest"} {
+		for _, path := range []string{"/records/1", "/queues/q/jobs/0", "/locate?at=latest"} {
 			require.Contains(t, callTopicRoute(t, c, http.MethodGet, "grown"+path), "PARTITIONED", path)
 			require.NotContains(t, callTopicRoute(t, c, http.MethodGet, "grown:0"+path), `"reason"`, path)
 		}

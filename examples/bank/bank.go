@@ -86,7 +86,7 @@ func (b *bank) count(ctx context.Context) (n int, failed error) {
 type account struct {
 	events  []event
 	balance int
-	offset  uint64 // of the newest event
+	newest  *logv1.KeyResult // the last event
 }
 
 func (a account) has(reference string) bool {
@@ -95,15 +95,15 @@ func (a account) has(reference string) bool {
 
 // load replays an account. The read is linearizable, since no condition would catch a refusal that rests on a stale balance.
 func (b *bank) load(ctx context.Context, number string) (a account, _ error) {
-	for r, err := range b.accounts.Key(number).Linearizable().History(ctx) {
+	for found, err := range b.accounts.Key(number).Linearizable().FindHistory(ctx, client.HistoryOptions{}) {
 		if err != nil {
 			return a, err
 		}
-		e, err := decode[event](r)
+		e, err := decode[event](found.Record)
 		if err != nil {
 			return a, err
 		}
-		a = account{append(a.events, e), a.balance + e.Amount, r.Offset}
+		a = account{append(a.events, e), a.balance + e.Amount, found}
 	}
 	if a.events == nil {
 		return a, fmt.Errorf("%w: %q", errNoAccount, number)
@@ -125,7 +125,7 @@ func (b *bank) transfer(ctx context.Context, reference, from, to string, amount 
 			return fmt.Errorf("%w: account %s has %d", errNoFunds, from, payer.balance)
 		}
 		_, err = b.client.AppendKeys(ctx, "",
-			b.accounts.Key(from).IfOffset(payer.offset).Part(event{reference, -amount}.record()),
+			b.accounts.Key(from).IfFound(payer.newest).Part(event{reference, -amount}.record()),
 			b.accounts.Key(to).Part(event{reference, amount}.record()))
 		if apierr.ReasonOf(err) != apierr.ReasonConflict {
 			return err

@@ -7,6 +7,7 @@ import (
 	"math"
 
 	"github.com/logd-io/logd/internal/clients/scan"
+	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 )
@@ -78,6 +79,9 @@ type HistoryOptions struct {
 	// From is the lowest offset to yield. To resume after a snapshot, pass the offset of its last record, and skip that
 	// record. If it does not come first, it was deleted, and the snapshot is outdated.
 	From uint64
+	// Bookmark, if not empty, replaces From and Since. It is that of the first record to yield, from [Key.FindHistory].
+	// A snapshot keeps it beside the offset: in a topic with several partitions, an offset must be from before the growth.
+	Bookmark string
 	// PageSize is the most records that one call fetches. The default and the limit are 1,000.
 	PageSize uint32
 	// WithDeleted also yields tombstones, and the deleted or replaced records that await compaction.
@@ -90,7 +94,7 @@ type HistoryOptions struct {
 }
 
 // History yields the key's records, oldest first, and none if it does not exist. It fetches them in pages, and ends
-// after the first error. It never joins records from before and after a deletion, but fails with [ErrKeyDeleted].
+// after the first error. It covers all partitions, unless the topic's handle names one. It never joins records from before and after a deletion, but fails with [ErrKeyDeleted].
 func (k Key) History(ctx context.Context) iter.Seq2[*logv1.Record, error] {
 	return k.HistoryWith(ctx, HistoryOptions{})
 }
@@ -98,6 +102,18 @@ func (k Key) History(ctx context.Context) iter.Seq2[*logv1.Record, error] {
 // HistoryWith is [Key.History] with options.
 func (k Key) HistoryWith(ctx context.Context, opt HistoryOptions) iter.Seq2[*logv1.Record, error] {
 	return func(yield func(*logv1.Record, error) bool) {
+		for found, err := range k.FindHistory(ctx, opt) {
+			if !yield(found.GetRecord(), err) {
+				return
+			}
+		}
+	}
+}
+
+// FindHistory is [Key.HistoryWith] with results as from [Key.Find], so [Key.IfFound] takes the newest. If the topic has
+// several partitions, each result has its record's partition and bookmark.
+func (k Key) FindHistory(ctx context.Context, opt HistoryOptions) iter.Seq2[*logv1.KeyResult, error] {
+	return func(yield func(*logv1.KeyResult, error) bool) {
 		req, err := retry(ctx, apierr.CanRetryIdempotent, func(ctx context.Context) (*logv1.ReadKeyRangeRequest, error) { return k.firstRequest(ctx, opt) })
 		if err != nil {
 			yield(nil, err)
@@ -116,9 +132,11 @@ func (k Key) HistoryWith(ctx context.Context, opt HistoryOptions) iter.Seq2[*log
 				yield(nil, err)
 				return
 			}
-			for _, r := range page.GetRecords() {
+			for i, r := range page.GetRecords() {
 				oldest = min(oldest, r.GetOffset())
-				if !yield(r, nil) {
+				found := k.placeIn(page, i)
+				found.Record = r
+				if !yield(found, nil) {
 					return
 				}
 			}
@@ -128,11 +146,23 @@ func (k Key) HistoryWith(ctx context.Context, opt HistoryOptions) iter.Seq2[*log
 	}
 }
 
+// placeIn returns the result for a record of a page, without the record.
+func (k Key) placeIn(page *logv1.ReadKeyResponse, i int) *logv1.KeyResult {
+	if i < len(page.GetPlaces()) {
+		return page.GetPlaces()[i]
+	}
+	if _, namesPartition := record.ResolveTopic(k.topic.name); namesPartition {
+		return new(logv1.KeyResult)
+	}
+	// The topic may grow before the caller writes the key, and a plain offset would then be refused.
+	return &logv1.KeyResult{PartitionId: page.GetTopicId()}
+}
+
 // firstRequest returns the request for the first page of a history, with offsets in place of times.
 func (k Key) firstRequest(ctx context.Context, opt HistoryOptions) (*logv1.ReadKeyRangeRequest, error) {
 	req := &logv1.ReadKeyRangeRequest{
 		Topic: k.topic.name, TopicId: k.topic.id, Key: k.key, Linearizable: k.linearizable,
-		Limit: opt.PageSize, WithDeleted: opt.WithDeleted, WithTimes: k.topic.withTimes, NewestFirst: opt.NewestFirst,
+		Limit: opt.PageSize, WithDeleted: opt.WithDeleted, WithTimes: k.topic.withTimes, NewestFirst: opt.NewestFirst, Bookmark: opt.Bookmark,
 	}
 	err := scan.SetKeyRange(ctx, scanSource{k.topic}, req, opt.Since.at, opt.Until.asEnd())
 	req.Offset = max(req.GetOffset(), opt.From)

@@ -45,7 +45,7 @@ func (k Key) IfNewest(r *logv1.Record) Key {
 	return k
 }
 
-// IfFound is IfNewest for the result of [Key.Find], and works however many partitions the topic has or gets. Writes fail with
+// IfFound is IfNewest for a result of [Key.Find] or [Key.FindHistory], and works however many partitions the topic has or gets. Writes fail with
 // CONFLICT if any partition has a later record of the key. If found is nil or has no record, it is IfAbsent.
 func (k Key) IfFound(found *logv1.KeyResult) Key {
 	r := found.GetRecord()
@@ -143,7 +143,6 @@ func (c *Client) isOvertaken(ctx context.Context, parts []*logv1.KeyRecords) boo
 			if _, namesPartition := record.ResolveTopic(p.GetTopic()); namesPartition {
 				return false // the record's successor may be in another partition
 			}
-			// Only a topic with one partition has a history by its bare name. In others, the read fails.
 			topic = topic.WithID(p.GetCondition().GetPartitionId())
 			offset = expected.PartitionOffset
 		default:
@@ -151,7 +150,11 @@ func (c *Client) isOvertaken(ctx context.Context, parts []*logv1.KeyRecords) boo
 		}
 		key := topic.Key(string(p.GetKey())).Linearizable()
 		isKept := false
-		for r, err := range key.HistoryWith(ctx, HistoryOptions{From: offset, PageSize: 2, WithDeleted: true}) {
+		for found, err := range key.FindHistory(ctx, HistoryOptions{From: offset, PageSize: 2, WithDeleted: true}) {
+			if found.GetBookmark() != "" {
+				return false // partitions are compacted one by one, so the record's successor may be gone
+			}
+			r := found.GetRecord()
 			if err != nil || r.GetOffset() != offset {
 				return err == nil && isKept && !mayComeFrom(r, parts)
 			}

@@ -13,6 +13,8 @@ import (
 
 // SetKeyRange sets the offsets of a key's history in req. It calls src only for a bound that depends on the topic, and then
 // also sets the topic's id. Unlike Open, it accepts offsets outside the topic. until may be nil.
+//
+// In a topic with several partitions such a bound has no offset, so req gets a point.
 func SetKeyRange(ctx context.Context, src Source, req *logv1.ReadKeyRangeRequest, from syntax.Start, until *syntax.Start) error {
 	isRelative := func(at *syntax.Start) bool { return at != nil && (at.FromEnd || !at.Time.IsZero()) }
 	req.Offset = from.Offset
@@ -30,6 +32,16 @@ func SetKeyRange(ctx context.Context, src Source, req *logv1.ReadKeyRangeRequest
 		src = currentSource{src, req.GetTopicId()}
 	}
 	s, err := Open(ctx, src, q)
+	if _, isPartitioned := AsPartitioned(err); isPartitioned {
+		if isRelative(&from) {
+			req.FromPoint = point(from)
+		}
+		if isRelative(until) {
+			req.Until = nil
+			req.UntilPoint = point(*until)
+		}
+		return nil
+	}
 	if err != nil {
 		return err
 	}
@@ -88,9 +100,12 @@ func (s currentSource) Offsets(ctx context.Context, at *syntax.Start) (*logv1.To
 func ContinueKeyRange(req *logv1.ReadKeyRangeRequest, page *logv1.ReadKeyResponse) {
 	// The next page must not come from a new topic of the same name.
 	req.TopicId = page.GetTopicId()
-	if req.GetNewestFirst() {
+	switch {
+	case page.GetBookmark() != "":
+		req.Bookmark = page.GetBookmark()
+	case req.GetNewestFirst():
 		req.Until = new(page.GetNext())
-	} else {
+	default:
 		req.Offset = page.GetNext()
 	}
 }

@@ -13,7 +13,7 @@ import (
 // read reads the page from all partitions that the request's name stands for (KF10).
 func (k *keyCall) read() (catalog.KeyPage, error) {
 	count := k.s.Catalog.Partitions(k.name)
-	if !k.isForWhole || count <= 1 {
+	if !k.isForWhole || count <= 1 && !k.needsWhole {
 		return k.readPage()
 	}
 	page, err := k.readWhole()

@@ -38,7 +38,7 @@ func parserOf(history bool) keyParser {
 
 func parseGet(k *keyCall, in *call.Frame) error {
 	req := new(logv1.GetKeyRequest)
-	if err := k.decodeForWhole(in, req); err != nil {
+	if err := k.decode(in, req); err != nil {
 		return err
 	}
 	k.isOneRecord = true
@@ -62,7 +62,7 @@ func parseGetMany(k *keyCall, in *call.Frame) error {
 		return keyCountError(n)
 	}
 	req := new(logv1.GetManyKeysRequest)
-	if err := k.decodeForWhole(in, req); err != nil {
+	if err := k.decode(in, req); err != nil {
 		return err
 	}
 	keys := req.GetKeys()
@@ -119,13 +119,14 @@ func parseRead(k *keyCall, in *call.Frame) error {
 	if err := k.decode(in, req); err != nil {
 		return err
 	}
+	whole := catalog.WholeHistory{KeyRange: catalog.KeyRange{KeyQuery: historyQuery(req), Until: math.MaxUint64}, Bookmark: req.GetBookmark()}
 	k.readPage = func() (catalog.KeyPage, error) {
 		q := historyQuery(req)
 		q.AwaitsBelow = k.awaitsBelow
 		return k.s.Catalog.Keys.ReadOrScanKey(k.id, q)
 	}
 	k.encode = k.encodeHistory
-	return record.CheckKey(req.GetKey())
+	return cmp.Or(record.CheckKey(req.GetKey()), k.allowWhole(whole))
 }
 
 func parseReadRange(k *keyCall, in *call.Frame) error {
@@ -136,7 +137,17 @@ func parseReadRange(k *keyCall, in *call.Frame) error {
 	q := catalog.KeyRange{KeyQuery: historyQuery(req), Until: math.MaxUint64, NewestFirst: req.GetNewestFirst()}
 	if req.Until != nil {
 		q.Until = record.Offset(req.GetUntil())
+	}
+	if req.Until != nil && req.GetBookmark() == "" {
 		k.until = q.Until
+	}
+	whole := catalog.WholeHistory{KeyRange: q, Bookmark: req.GetBookmark(), FromPoint: pointOf(req.GetFromPoint())}
+	if req.GetUntilPoint() != nil {
+		whole.UntilPoint = new(pointOf(req.GetUntilPoint()))
+	}
+	if req.GetStrict() {
+		k.by, _ = k.by.ForPartition(req.GetTopic())
+		k.isForWhole = false
 	}
 	k.isLikeStream = req.GetStrict() && q.WithDeleted
 	k.readPage = func() (catalog.KeyPage, error) {
@@ -147,7 +158,7 @@ func parseReadRange(k *keyCall, in *call.Frame) error {
 		return k.s.Catalog.Keys.ReadOrScanKeyRange(k.id, q)
 	}
 	k.encode = k.encodeHistory
-	return record.CheckKey(q.Key)
+	return cmp.Or(record.CheckKey(q.Key), k.allowWhole(whole), k.checkPoints(req.GetFromPoint(), req.GetUntilPoint()))
 }
 
 // readStrictly reads a page from the index, and fails where a stream of the range would.
@@ -182,6 +193,7 @@ func (k *keyCall) encodeHistory() ([]byte, error) {
 	p := &k.page
 	return k.encodeRecords(&logv1.ReadKeyResponse{
 		TopicId: k.id, More: p.More, Next: uint64(p.Next), DeletedBefore: uint64(p.Since), CleanOffset: uint64(k.pageClean),
+		Bookmark: p.Bookmark, Places: k.places(),
 	})
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/logd-io/logd/internal/base/wait"
 	"github.com/logd-io/logd/internal/node/server/call"
 	"github.com/logd-io/logd/internal/node/server/progress"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
@@ -25,6 +26,7 @@ type keyCall struct {
 	encode       func() ([]byte, error)          // returns the response with page
 	readWhole    func() (catalog.KeyPage, error) // readPage for all partitions
 	isForWhole   bool                            // the request has a bare name, and may use readWhole
+	needsWhole   bool                            // only readWhole understands the request
 	isOneRecord  bool
 	needsKeys    bool          // the caller has no other way to read a topic without keys
 	isLikeStream bool          // the caller asks for stored records, and not whether the key exists
@@ -109,16 +111,8 @@ type keysRequest interface {
 	GetWithTimes() bool
 }
 
-// decode is decodeForWhole for a read that needs one partition.
-func (k *keyCall) decode(in *call.Frame, req keysRequest) error {
-	err := k.decodeForWhole(in, req)
-	k.by, _ = k.by.ForPartition(req.GetTopic())
-	k.isForWhole = false
-	return err
-}
-
-// decodeForWhole fills req, and begins the read of its topic if the caller has the permission.
-func (k *keyCall) decodeForWhole(in *call.Frame, req keysRequest) (err error) {
+// decode fills req, and begins the read of its topic if the caller has the permission.
+func (k *keyCall) decode(in *call.Frame, req keysRequest) (err error) {
 	if err := in.Decode(req); err != nil {
 		return err
 	}
@@ -142,7 +136,12 @@ func (k *keyCall) respond(ctx context.Context, seen uint64, timeout time.Duratio
 		if !isOpen {
 			return out, err
 		}
-		if err := k.waitFor(ctx, open.Offset, time.Until(deadline)); err != nil {
+		if open.Topic == k.name {
+			err = k.waitFor(ctx, open.Offset, time.Until(deadline))
+		} else { // the call can wait only for partition 0
+			err = wait.Sleep(ctx, 5*retryPause)
+		}
+		if err != nil {
 			return nil, err
 		}
 		if !time.Now().Before(deadline) {

@@ -98,13 +98,18 @@ func (h keyHandler) history(ctx context.Context, x *exchange) error {
 	if p.Get("key") == "" {
 		p.Del("key") // the key is in a header, and selection refuses an empty one
 	}
+	bookmark := p.Get("page")
+	if scan.IsBookmark(p.Get("from")) { // a poller sends Logd-Next
+		bookmark = cmp.Or(bookmark, p.Get("from"))
+		p.Del("from")
+	}
 	sel, err := p.selection("earliest", batchRecords)
 	if err != nil {
 		return err
 	}
 	req := &logv1.ReadKeyRangeRequest{
 		Topic: x.topic, Key: key, TopicId: sel.TopicID, Linearizable: valueOr(p.flag("linearizable"), false), NewestFirst: sel.Newest,
-		Limit: uint32(min(sel.n, batchRecords)), WithDeleted: valueOr(p.flag("with_deleted"), false), WithTimes: true,
+		Limit: uint32(min(sel.n, batchRecords)), WithDeleted: valueOr(p.flag("with_deleted"), false), WithTimes: true, Bookmark: bookmark,
 	}
 	if err := scan.SetKeyRange(ctx, topicSource{x}, req, sel.From, sel.Until); err != nil {
 		return err
@@ -115,27 +120,35 @@ func (h keyHandler) history(ctx context.Context, x *exchange) error {
 		return err
 	}
 	header := x.w.Header()
-	id := strconv.FormatUint(resp.GetTopicId(), 10)
-	header.Set("Logd-Topic-Id", id)
+	header.Set("Logd-Topic-Id", strconv.FormatUint(resp.GetTopicId(), 10))
 	if !sel.Newest {
-		header.Set("Logd-Next", strconv.FormatUint(resp.GetNext(), 10))
+		header.Set("Logd-Next", cmp.Or(resp.GetBookmark(), strconv.FormatUint(resp.GetNext(), 10)))
 	}
 	header.Set("Logd-Deleted-Before", strconv.FormatUint(resp.GetDeletedBefore(), 10))
 	if resp.GetMore() {
-		// Both bounds become offsets, so that the range does not move between pages.
 		scan.ContinueKeyRange(req, resp)
-		query := maps.Clone(p.Values)
-		query.Set("from", strconv.FormatUint(req.GetOffset(), 10))
-		if req.Until != nil {
-			query.Set("until", strconv.FormatUint(req.GetUntil(), 10))
-		}
-		query.Set("topic_id", id)
-		x.setNextLink(query)
+		x.setNextLink(historyQuery(p.Values, req))
 	}
 	if page.count > 0 { // not an ETag, since compaction changes a page and leaves its newest record
 		header.Set("Logd-Last-Tag", newest.String())
 	}
 	return x.send(linesType, page.text.Bytes())
+}
+
+// historyQuery returns the parameters of the page that req asks for. Offsets or a bookmark keep the range from moving between pages.
+func historyQuery(first url.Values, req *logv1.ReadKeyRangeRequest) url.Values {
+	query := maps.Clone(first)
+	query.Set("topic_id", strconv.FormatUint(req.GetTopicId(), 10))
+	if req.GetBookmark() != "" {
+		query.Del("from")
+		query.Set("page", req.GetBookmark())
+		return query
+	}
+	query.Set("from", strconv.FormatUint(req.GetOffset(), 10))
+	if req.Until != nil {
+		query.Set("until", strconv.FormatUint(req.GetUntil(), 10))
+	}
+	return query
 }
 
 // readHistory fills page. It returns a response that says where the page ends, and the tag of the page's newest record.
@@ -148,10 +161,16 @@ func (keyHandler) readHistory(ctx context.Context, x *exchange, req *logv1.ReadK
 			return nil, nil, err
 		}
 		omitted := 0
-		for _, r := range resp.GetRecords() {
+		for i, r := range resp.GetRecords() {
+			place := &logv1.KeyResult{PartitionId: resp.GetTopicId()}
+			if i < len(resp.GetPlaces()) {
+				place = resp.GetPlaces()[i]
+			}
+			page.form = page.form.inPartition(place.Partition)
 			if err := page.add(ctx, r); errors.Is(err, scan.ErrStop) {
 				// The node's own Next lies past the records that did not fit, and the client would skip them.
 				resp.More = true
+				resp.Bookmark = place.GetBookmark()
 				resp.Next = r.GetOffset()
 				if req.GetNewestFirst() {
 					resp.Next++ // until is exclusive
@@ -160,8 +179,8 @@ func (keyHandler) readHistory(ctx context.Context, x *exchange, req *logv1.ReadK
 			} else if err != nil {
 				return nil, nil, err
 			}
-			if newest == nil || r.GetOffset() > newest.offset {
-				newest = x.backend.tagOfRecord(resp.GetTopicId(), r, false)
+			if newest == nil || !req.GetNewestFirst() {
+				newest = x.backend.tagOfRecord(place.GetPartitionId(), r, place.Partition != nil)
 			}
 			omitted += page.form.omitted(r)
 			req.Limit--
@@ -171,7 +190,9 @@ func (keyHandler) readHistory(ctx context.Context, x *exchange, req *logv1.ReadK
 		hasSpace := omitted > 0 && req.GetLimit() > 0 && read < scan.PageScanBytes
 		// A client would take the empty page of a scan for a key without records.
 		wantsMore := page.count == 0 || hasSpace
-		if !wantsMore || !resp.GetMore() {
+		// Beside a bookmark, only one page tells of a deletion.
+		wasDeleted := resp.GetBookmark() != "" && resp.GetDeletedBefore() > 0
+		if !wantsMore || !resp.GetMore() || wasDeleted {
 			return resp, newest, nil
 		}
 		scan.ContinueKeyRange(req, resp)

@@ -25,7 +25,7 @@ func TestCutsRoundTrip(t *testing.T) {
 }
 
 func FuzzCuts(f *testing.F) {
-	f.Add(CutCheckedTopics([]Cut{{Topic: 1, Floor: 2}}, []CutCheck{{Topic: 1, Stamp: 3, Doubts: []Doubts{{2, 5, 4, "\x03\x02", "\x03\x01"}}}}))
+	f.Add(CutCheckedTopics([]Cut{{Topic: 1, Floor: 2}}, []CutCheck{{Topic: 1, Stamp: 3, Doubts: []Doubts{{2, 5, 4, "\x03\x02", "\x03\x01", true}}}}))
 	f.Add(CutTopics([]Cut{{1, 2, record.TopicConfig{RetainAge: 3, RetainSize: 4}}}))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		if c, err := DecodeControl(data); err == nil && c.Cuts != nil {

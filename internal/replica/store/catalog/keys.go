@@ -342,6 +342,9 @@ type KeyPage struct {
 	Scanned    int           // bytes that a scan has read
 
 	Partitions []KeyPartition // after a read of a whole topic, one for each of Records
+	// A history of a whole topic continues with Bookmark. Each of Bookmarks begins one with that of Records.
+	Bookmark  string
+	Bookmarks []string
 }
 
 // ReadKey reads a key of the topic with that id. Besides those of Read, its errors are ErrNoKeys and ErrNotIndexed.

@@ -57,7 +57,7 @@ type Query struct {
 
 	// Bookmark, if not empty, continues an earlier reader. Cluster, Topic, Partition, Backward and Offsets must be as they were
 	// for that one, since the offsets of 1,000 partitions would not fit into a bookmark. It replaces the other starts, and it
-	// replaces Until if both have an end.
+	// replaces Until if both have an end. It may also name a record, like 2:120; see withPlace.
 	Bookmark string
 
 	// WithReplaced returns each stored value, whatever has become of its key's later records. For a queue, each is a job.
@@ -137,6 +137,7 @@ type readPartition struct {
 
 // NewReader returns a reader. It reads nothing yet, and its only error is ErrBookmark.
 func (rs *Records) NewReader(q Query) (*Reader, error) {
+	q = q.withPlace()
 	r := &Reader{c: rs.c, query: q, merge: newMerge(rs.c, q.Backward), partitions: make(map[int]*readPartition), position: q.Position}
 	r.header = bookmarkHeader(&q)
 	if q.Offsets != nil {

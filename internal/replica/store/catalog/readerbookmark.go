@@ -55,13 +55,16 @@ func bookmarkHeader(q *Query) []byte {
 }
 
 func (r *Reader) appendBookmark(text []byte, b readerBookmark) []byte {
-	data := append(r.page.scratch[:0], r.header...)
+	r.page.scratch = b.appendTo(append(r.page.scratch[:0], r.header...))
+	return base64.RawURLEncoding.AppendEncode(text, r.page.scratch)
+}
+
+// appendTo appends the numbers and the checksum to a header.
+func (b *readerBookmark) appendTo(data []byte) []byte {
 	for _, n := range b.numbers() {
 		data = binary.AppendUvarint(data, *n)
 	}
-	data = binary.BigEndian.AppendUint32(data, crc32.ChecksumIEEE(data))
-	r.page.scratch = data
-	return base64.RawURLEncoding.AppendEncode(text, data)
+	return binary.BigEndian.AppendUint32(data, crc32.ChecksumIEEE(data))
 }
 
 // pageMarks is what it takes to make the bookmark for any record of the last page.

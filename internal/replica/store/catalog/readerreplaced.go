@@ -1,7 +1,6 @@
 package catalog
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -182,7 +181,7 @@ func (k *topicKeys) isReplaced(own *topicKeys, v suspect) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	newest := slices.MaxFunc(append(rows, last), func(a, b pack.KeyRow) int { return cmp.Compare(a.Position, b.Position) })
+	newest := slices.MaxFunc(append(rows, last), byPosition)
 	switch {
 	case !k.isDoubtful(&newest):
 		return false, nil

@@ -153,11 +153,16 @@ func (w *wholeKeys) describe(page *KeyPage, rows []pack.KeyRow, owners []int) {
 	for i := range rows {
 		page.Partitions[owners[i]] = KeyPartition{w.numberOf(&rows[i]), rows[i].Topic}
 	}
-	// A session must cover the tombstones of every partition, or a slower node would bring their keys back.
 	for _, p := range w.partitions {
-		page.Topic.PositionAfter = max(page.Topic.PositionAfter, p.PositionAfter)
-		page.Topic.Transactions.DecidedAt = max(page.Topic.Transactions.DecidedAt, p.Transactions.DecidedAt)
+		page.cover(&p.Topic)
 	}
+}
+
+// cover extends the page's moment to another partition. A session must cover them all, or a slower node could bring a deleted
+// key back, or return an older record next.
+func (p *KeyPage) cover(t *Topic) {
+	p.Topic.PositionAfter = max(p.Topic.PositionAfter, t.PositionAfter)
+	p.Topic.Transactions.DecidedAt = max(p.Topic.Transactions.DecidedAt, t.Transactions.DecidedAt)
 }
 
 // ReadNewestOfAll is ReadNewest for the whole topic whose partition 0 has that id. The page ends before a doubtful key. If that

@@ -47,9 +47,7 @@ func (s *keyScan) newestOfAll(partitions []Topic, q *KeyQuery) error {
 	m := s.backward()
 	for _, t := range partitions {
 		m.addAtPosition(new(t.with(q.Patience)).WithOpen(), end)
-		// The caller's session must cover every partition, or a slower node could return an older record next.
-		s.Topic.PositionAfter = max(s.Topic.PositionAfter, t.PositionAfter)
-		s.Topic.Transactions.DecidedAt = max(s.Topic.Transactions.DecidedAt, t.Transactions.DecidedAt)
+		s.cover(&t)
 	}
 	isUnfinished, err := s.search(m, func(b pooledBatch) bool {
 		s.Records = []record.Batch{b.Batch}

@@ -343,7 +343,9 @@ type KeyResult struct {
 	// The record's partition. It is set if the request has the bare name of a topic with several.
 	Partition *uint32 `protobuf:"varint,2,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
 	// As in GetKeyResponse.
-	PartitionId   uint64 `protobuf:"varint,3,opt,name=partition_id,json=partitionId,proto3" json:"partition_id,omitempty"`
+	PartitionId uint64 `protobuf:"varint,3,opt,name=partition_id,json=partitionId,proto3" json:"partition_id,omitempty"`
+	// Only in the history of a topic with several partitions: a read with it begins with this record.
+	Bookmark      string `protobuf:"bytes,4,opt,name=bookmark,proto3" json:"bookmark,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -399,6 +401,13 @@ func (x *KeyResult) GetPartitionId() uint64 {
 	return 0
 }
 
+func (x *KeyResult) GetBookmark() string {
+	if x != nil {
+		return x.Bookmark
+	}
+	return ""
+}
+
 type ReadKeyRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
@@ -406,14 +415,17 @@ type ReadKeyRequest struct {
 	// These two are as in GetKeyRequest.
 	Linearizable bool   `protobuf:"varint,3,opt,name=linearizable,proto3" json:"linearizable,omitempty"`
 	TopicId      uint64 `protobuf:"varint,4,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
-	// The page has the key's records from this offset on.
+	// The page has the key's records from this offset on. With the bare name of a topic with several
+	// partitions, an offset above 0 must be from before the topic grew, or it gets PARTITIONED.
 	Offset uint64 `protobuf:"varint,5,opt,name=offset,proto3" json:"offset,omitempty"`
 	// At most 1,000; 0 means 1,000. A page also ends after about 1 MiB.
 	Limit uint32 `protobuf:"varint,6,opt,name=limit,proto3" json:"limit,omitempty"`
 	// Also return tombstones, and the deleted or replaced records that await compaction.
 	WithDeleted bool `protobuf:"varint,7,opt,name=with_deleted,json=withDeleted,proto3" json:"with_deleted,omitempty"`
 	// As in TopicConsumeRequest.
-	WithTimes     bool `protobuf:"varint,8,opt,name=with_times,json=withTimes,proto3" json:"with_times,omitempty"`
+	WithTimes bool `protobuf:"varint,8,opt,name=with_times,json=withTimes,proto3" json:"with_times,omitempty"`
+	// Continue with the bookmark of a response. It replaces offset.
+	Bookmark      string `protobuf:"bytes,13,opt,name=bookmark,proto3" json:"bookmark,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -504,6 +516,13 @@ func (x *ReadKeyRequest) GetWithTimes() bool {
 	return false
 }
 
+func (x *ReadKeyRequest) GetBookmark() string {
+	if x != nil {
+		return x.Bookmark
+	}
+	return ""
+}
+
 type ReadKeyRangeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// These eight are as in ReadKeyRequest.
@@ -522,10 +541,17 @@ type ReadKeyRangeRequest struct {
 	NewestFirst bool `protobuf:"varint,10,opt,name=newest_first,json=newestFirst,proto3" json:"newest_first,omitempty"`
 	// Fail where a ConsumeStream of the range would: with OFFSET_OUT_OF_RANGE if retention has deleted
 	// offset or the topic ends before until, and with TOMBSTONES_MISSED. A strict read neither scans
-	// nor waits for the index: it gets KEYS_DISABLED or NOT_READ instead.
+	// nor waits for the index: it gets KEYS_DISABLED or NOT_READ instead. It needs one partition.
 	Strict bool `protobuf:"varint,11,opt,name=strict,proto3" json:"strict,omitempty"`
 	// Only with strict: as in TopicConsumeRequest.
-	CleanOffset   *uint64 `protobuf:"varint,12,opt,name=clean_offset,json=cleanOffset,proto3,oneof" json:"clean_offset,omitempty"`
+	CleanOffset *uint64 `protobuf:"varint,12,opt,name=clean_offset,json=cleanOffset,proto3,oneof" json:"clean_offset,omitempty"`
+	// As in ReadKeyRequest. Repeat newest_first. If the request has an end, the range keeps the one
+	// that its first request got.
+	Bookmark string `protobuf:"bytes,13,opt,name=bookmark,proto3" json:"bookmark,omitempty"`
+	// Only with the bare name of a topic with several partitions: the older and the newer end of the
+	// range. Their last must be unset or 0.
+	FromPoint     *TopicPoint `protobuf:"bytes,14,opt,name=from_point,json=fromPoint,proto3" json:"from_point,omitempty"`
+	UntilPoint    *TopicPoint `protobuf:"bytes,15,opt,name=until_point,json=untilPoint,proto3" json:"until_point,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -644,19 +670,46 @@ func (x *ReadKeyRangeRequest) GetCleanOffset() uint64 {
 	return 0
 }
 
+func (x *ReadKeyRangeRequest) GetBookmark() string {
+	if x != nil {
+		return x.Bookmark
+	}
+	return ""
+}
+
+func (x *ReadKeyRangeRequest) GetFromPoint() *TopicPoint {
+	if x != nil {
+		return x.FromPoint
+	}
+	return nil
+}
+
+func (x *ReadKeyRangeRequest) GetUntilPoint() *TopicPoint {
+	if x != nil {
+		return x.UntilPoint
+	}
+	return nil
+}
+
 type ReadKeyResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Records []*Record              `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
 	TopicId uint64                 `protobuf:"varint,2,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
 	// Further records may follow. A page of a topic without an index can be empty even so.
 	More bool `protobuf:"varint,3,opt,name=more,proto3" json:"more,omitempty"`
-	// The offset for the next page, or for a later call that asks what is new.
+	// The offset for the next page, or for a later call that asks what is new. Beside a bookmark, it
+	// is an offset that no partition has.
 	Next uint64 `protobuf:"varint,4,opt,name=next,proto3" json:"next,omitempty"`
 	// The offset after the key's newest tombstone, or 0. Records below it are deleted, also those
-	// of earlier pages.
+	// of earlier pages. Beside a bookmark, it is 0 unless the key was deleted since the last page.
+	// It then lies above all offsets, and the page is empty.
 	DeletedBefore uint64 `protobuf:"varint,5,opt,name=deleted_before,json=deletedBefore,proto3" json:"deleted_before,omitempty"`
 	// Only after a strict ReadRange: as in ConsumeResponse.
-	CleanOffset   uint64 `protobuf:"varint,6,opt,name=clean_offset,json=cleanOffset,proto3" json:"clean_offset,omitempty"`
+	CleanOffset uint64 `protobuf:"varint,6,opt,name=clean_offset,json=cleanOffset,proto3" json:"clean_offset,omitempty"`
+	// Only for the bare name of a topic with several partitions. It takes the place of next.
+	Bookmark string `protobuf:"bytes,7,opt,name=bookmark,proto3" json:"bookmark,omitempty"`
+	// Beside a bookmark, it has the partition and the bookmark of each record, without the record.
+	Places        []*KeyResult `protobuf:"bytes,8,rep,name=places,proto3" json:"places,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -731,6 +784,20 @@ func (x *ReadKeyResponse) GetCleanOffset() uint64 {
 		return x.CleanOffset
 	}
 	return 0
+}
+
+func (x *ReadKeyResponse) GetBookmark() string {
+	if x != nil {
+		return x.Bookmark
+	}
+	return ""
+}
+
+func (x *ReadKeyResponse) GetPlaces() []*KeyResult {
+	if x != nil {
+		return x.Places
+	}
+	return nil
 }
 
 // KeyCondition is what must hold for a key before any record of the request is appended. With a bare
@@ -1238,13 +1305,14 @@ const file_log_v1_keys_proto_rawDesc = "" +
 	"\x13GetManyKeysResponse\x12+\n" +
 	"\aresults\x18\x01 \x03(\v2\x11.log.v1.KeyResultR\aresults\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12\x12\n" +
-	"\x04more\x18\x03 \x01(\bR\x04more\"\x87\x01\n" +
+	"\x04more\x18\x03 \x01(\bR\x04more\"\xa3\x01\n" +
 	"\tKeyResult\x12&\n" +
 	"\x06record\x18\x01 \x01(\v2\x0e.log.v1.RecordR\x06record\x12!\n" +
 	"\tpartition\x18\x02 \x01(\rH\x00R\tpartition\x88\x01\x01\x12!\n" +
-	"\fpartition_id\x18\x03 \x01(\x04R\vpartitionIdB\f\n" +
+	"\fpartition_id\x18\x03 \x01(\x04R\vpartitionId\x12\x1a\n" +
+	"\bbookmark\x18\x04 \x01(\tR\bbookmarkB\f\n" +
 	"\n" +
-	"_partition\"\xe7\x01\n" +
+	"_partition\"\x83\x02\n" +
 	"\x0eReadKeyRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\"\n" +
@@ -1254,7 +1322,8 @@ const file_log_v1_keys_proto_rawDesc = "" +
 	"\x05limit\x18\x06 \x01(\rR\x05limit\x12!\n" +
 	"\fwith_deleted\x18\a \x01(\bR\vwithDeleted\x12\x1d\n" +
 	"\n" +
-	"with_times\x18\b \x01(\bR\twithTimes\"\x85\x03\n" +
+	"with_times\x18\b \x01(\bR\twithTimes\x12\x1a\n" +
+	"\bbookmark\x18\r \x01(\tR\bbookmark\"\x89\x04\n" +
 	"\x13ReadKeyRangeRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\"\n" +
@@ -1269,16 +1338,23 @@ const file_log_v1_keys_proto_rawDesc = "" +
 	"\fnewest_first\x18\n" +
 	" \x01(\bR\vnewestFirst\x12\x16\n" +
 	"\x06strict\x18\v \x01(\bR\x06strict\x12&\n" +
-	"\fclean_offset\x18\f \x01(\x04H\x01R\vcleanOffset\x88\x01\x01B\b\n" +
+	"\fclean_offset\x18\f \x01(\x04H\x01R\vcleanOffset\x88\x01\x01\x12\x1a\n" +
+	"\bbookmark\x18\r \x01(\tR\bbookmark\x121\n" +
+	"\n" +
+	"from_point\x18\x0e \x01(\v2\x12.log.v1.TopicPointR\tfromPoint\x123\n" +
+	"\vuntil_point\x18\x0f \x01(\v2\x12.log.v1.TopicPointR\n" +
+	"untilPointB\b\n" +
 	"\x06_untilB\x0f\n" +
-	"\r_clean_offset\"\xc8\x01\n" +
+	"\r_clean_offset\"\x8f\x02\n" +
 	"\x0fReadKeyResponse\x12(\n" +
 	"\arecords\x18\x01 \x03(\v2\x0e.log.v1.RecordR\arecords\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\x12\x12\n" +
 	"\x04more\x18\x03 \x01(\bR\x04more\x12\x12\n" +
 	"\x04next\x18\x04 \x01(\x04R\x04next\x12%\n" +
 	"\x0edeleted_before\x18\x05 \x01(\x04R\rdeletedBefore\x12!\n" +
-	"\fclean_offset\x18\x06 \x01(\x04R\vcleanOffset\"\xd8\x01\n" +
+	"\fclean_offset\x18\x06 \x01(\x04R\vcleanOffset\x12\x1a\n" +
+	"\bbookmark\x18\a \x01(\tR\bbookmark\x12)\n" +
+	"\x06places\x18\b \x03(\v2\x11.log.v1.KeyResultR\x06places\"\xd8\x01\n" +
 	"\fKeyCondition\x12\x18\n" +
 	"\x06offset\x18\x01 \x01(\x04H\x00R\x06offset\x12\x18\n" +
 	"\x06exists\x18\x02 \x01(\bH\x00R\x06exists\x12+\n" +
@@ -1354,35 +1430,39 @@ var file_log_v1_keys_proto_goTypes = []any{
 	(*DeleteKeyRequest)(nil),    // 12: log.v1.DeleteKeyRequest
 	(*DeleteKeyResponse)(nil),   // 13: log.v1.DeleteKeyResponse
 	(*Record)(nil),              // 14: log.v1.Record
-	(*Placement)(nil),           // 15: log.v1.Placement
+	(*TopicPoint)(nil),          // 15: log.v1.TopicPoint
+	(*Placement)(nil),           // 16: log.v1.Placement
 }
 var file_log_v1_keys_proto_depIdxs = []int32{
 	14, // 0: log.v1.GetKeyResponse.record:type_name -> log.v1.Record
 	4,  // 1: log.v1.GetManyKeysResponse.results:type_name -> log.v1.KeyResult
 	14, // 2: log.v1.KeyResult.record:type_name -> log.v1.Record
-	14, // 3: log.v1.ReadKeyResponse.records:type_name -> log.v1.Record
-	14, // 4: log.v1.KeyRecords.records:type_name -> log.v1.Record
-	8,  // 5: log.v1.KeyRecords.condition:type_name -> log.v1.KeyCondition
-	9,  // 6: log.v1.AppendKeysRequest.parts:type_name -> log.v1.KeyRecords
-	15, // 7: log.v1.AppendKeysResponse.placements:type_name -> log.v1.Placement
-	8,  // 8: log.v1.DeleteKeyRequest.condition:type_name -> log.v1.KeyCondition
-	0,  // 9: log.v1.Keys.Get:input_type -> log.v1.GetKeyRequest
-	2,  // 10: log.v1.Keys.GetMany:input_type -> log.v1.GetManyKeysRequest
-	5,  // 11: log.v1.Keys.Read:input_type -> log.v1.ReadKeyRequest
-	6,  // 12: log.v1.Keys.ReadRange:input_type -> log.v1.ReadKeyRangeRequest
-	10, // 13: log.v1.Keys.Append:input_type -> log.v1.AppendKeysRequest
-	12, // 14: log.v1.Keys.Delete:input_type -> log.v1.DeleteKeyRequest
-	1,  // 15: log.v1.Keys.Get:output_type -> log.v1.GetKeyResponse
-	3,  // 16: log.v1.Keys.GetMany:output_type -> log.v1.GetManyKeysResponse
-	7,  // 17: log.v1.Keys.Read:output_type -> log.v1.ReadKeyResponse
-	7,  // 18: log.v1.Keys.ReadRange:output_type -> log.v1.ReadKeyResponse
-	11, // 19: log.v1.Keys.Append:output_type -> log.v1.AppendKeysResponse
-	13, // 20: log.v1.Keys.Delete:output_type -> log.v1.DeleteKeyResponse
-	15, // [15:21] is the sub-list for method output_type
-	9,  // [9:15] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	15, // 3: log.v1.ReadKeyRangeRequest.from_point:type_name -> log.v1.TopicPoint
+	15, // 4: log.v1.ReadKeyRangeRequest.until_point:type_name -> log.v1.TopicPoint
+	14, // 5: log.v1.ReadKeyResponse.records:type_name -> log.v1.Record
+	4,  // 6: log.v1.ReadKeyResponse.places:type_name -> log.v1.KeyResult
+	14, // 7: log.v1.KeyRecords.records:type_name -> log.v1.Record
+	8,  // 8: log.v1.KeyRecords.condition:type_name -> log.v1.KeyCondition
+	9,  // 9: log.v1.AppendKeysRequest.parts:type_name -> log.v1.KeyRecords
+	16, // 10: log.v1.AppendKeysResponse.placements:type_name -> log.v1.Placement
+	8,  // 11: log.v1.DeleteKeyRequest.condition:type_name -> log.v1.KeyCondition
+	0,  // 12: log.v1.Keys.Get:input_type -> log.v1.GetKeyRequest
+	2,  // 13: log.v1.Keys.GetMany:input_type -> log.v1.GetManyKeysRequest
+	5,  // 14: log.v1.Keys.Read:input_type -> log.v1.ReadKeyRequest
+	6,  // 15: log.v1.Keys.ReadRange:input_type -> log.v1.ReadKeyRangeRequest
+	10, // 16: log.v1.Keys.Append:input_type -> log.v1.AppendKeysRequest
+	12, // 17: log.v1.Keys.Delete:input_type -> log.v1.DeleteKeyRequest
+	1,  // 18: log.v1.Keys.Get:output_type -> log.v1.GetKeyResponse
+	3,  // 19: log.v1.Keys.GetMany:output_type -> log.v1.GetManyKeysResponse
+	7,  // 20: log.v1.Keys.Read:output_type -> log.v1.ReadKeyResponse
+	7,  // 21: log.v1.Keys.ReadRange:output_type -> log.v1.ReadKeyResponse
+	11, // 22: log.v1.Keys.Append:output_type -> log.v1.AppendKeysResponse
+	13, // 23: log.v1.Keys.Delete:output_type -> log.v1.DeleteKeyResponse
+	18, // [18:24] is the sub-list for method output_type
+	12, // [12:18] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_log_v1_keys_proto_init() }

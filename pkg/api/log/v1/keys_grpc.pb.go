@@ -45,8 +45,9 @@ type KeysClient interface {
 	// gets KEYS_DISABLED.
 	GetMany(ctx context.Context, in *GetManyKeysRequest, opts ...grpc.CallOption) (*GetManyKeysResponse, error)
 	// Read returns a page of a key's records, oldest first. It is empty for a key that does not exist.
+	// With a bare name, it covers all partitions in the order of the appends, and pages by bookmark.
 	Read(ctx context.Context, in *ReadKeyRequest, opts ...grpc.CallOption) (*ReadKeyResponse, error)
-	// ReadRange is Read for a range of offsets, in either order.
+	// ReadRange is Read for a range, in either order.
 	ReadRange(ctx context.Context, in *ReadKeyRangeRequest, opts ...grpc.CallOption) (*ReadKeyResponse, error)
 	// Append writes to one or more keys, in one or more topics: all of them or none. If a condition
 	// does not hold, it returns CONFLICT. To make a retry idempotent, send the metadata
@@ -140,8 +141,9 @@ type KeysServer interface {
 	// gets KEYS_DISABLED.
 	GetMany(context.Context, *GetManyKeysRequest) (*GetManyKeysResponse, error)
 	// Read returns a page of a key's records, oldest first. It is empty for a key that does not exist.
+	// With a bare name, it covers all partitions in the order of the appends, and pages by bookmark.
 	Read(context.Context, *ReadKeyRequest) (*ReadKeyResponse, error)
-	// ReadRange is Read for a range of offsets, in either order.
+	// ReadRange is Read for a range, in either order.
 	ReadRange(context.Context, *ReadKeyRangeRequest) (*ReadKeyResponse, error)
 	// Append writes to one or more keys, in one or more topics: all of them or none. If a condition
 	// does not hold, it returns CONFLICT. To make a retry idempotent, send the metadata
