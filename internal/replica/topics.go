@@ -79,13 +79,17 @@ func CheckGrowth(topics *catalog.Catalog, t *machine.Topic, to record.TopicConfi
 	if to.PartitionCount() == count {
 		return nil
 	}
-	why := t.GrowthObstacle(to)
+	why := t.GrowthObstacle(to, topics.Format())
 	for partition := range count {
 		for _, q := range topics.Consumers.QueuesOf(record.RowName(t.Name, partition)) {
-			if setting := q.GrowthObstacle(); setting != "" && why == "" {
+			if setting := q.GrowthObstacle(topics.Format()); setting != "" && why == "" {
 				why = fmt.Sprintf("its queue %q has %s", q.Name, setting)
 			}
 		}
+	}
+	if why != "" && to.PartitionCount() > count {
+		return &record.InvalidError{Field: "partitions", Why: fmt.Sprintf(
+			"topic %q cannot grow in format %d, since %s; switch the cluster to format %d first", t.Name, topics.Format(), why, entry.Format6)}
 	}
 	lastLetters := record.RowName(t.Name, to.PartitionCount()-1) + record.DeadSuffix
 	if len(lastLetters) > record.MaxStoredName && len(topics.Consumers.QueuesOf(t.Name)) > 0 {

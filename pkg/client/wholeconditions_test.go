@@ -25,6 +25,7 @@ func TestConditionsOnWholeTopics(t *testing.T) {
 	require.NoError(t, err)
 	defer c.Close()
 	for name, test := range map[string]func(*testing.T, *client.Client){
+		"a history grows":              testHistoryGrows,
 		"no update is lost":            testNoUpdateIsLost,
 		"a conflict names a partition": testConflictNamesThePartition,
 		"a doubtful key is refused":    testDoubtfulKeyIsRefused,
@@ -40,6 +41,37 @@ func topicWithKeys(t *testing.T, c *client.Client, name string, mode logv1.KeyMo
 	_, err := topic.Ensure(t.Context(), client.TopicSettings{Keys: &mode, Partitions: &partitions})
 	require.NoError(t, err)
 	return topic
+}
+
+// Writers append the next number of a sequence while the topic grows, each to another partition.
+func testHistoryGrows(t *testing.T, c *client.Client) {
+	topic := topicWithKeys(t, c, "events", client.KeysHistory, 1)
+	load := func() (count int, newest *logv1.KeyResult) {
+		for found, err := range topic.Key("k").FindHistory(t.Context(), client.HistoryOptions{PageSize: 2}) {
+			require.NoError(t, err)
+			require.Equal(t, strconv.Itoa(count), string(found.GetRecord().GetValue()))
+			count++
+			newest = found
+		}
+		return count, newest
+	}
+	for step := range 9 {
+		count, newest := load()
+		require.Equal(t, step, count)
+		if step == 3 {
+			_, err := topic.Set(t.Context(), client.TopicSettings{Partitions: new(uint32(3))})
+			require.NoError(t, err)
+		}
+		event := &logv1.Record{Value: []byte(strconv.Itoa(count))}
+		writer := topic
+		if step > 3 {
+			writer = c.Topic(fmt.Sprint("events:", step%3))
+		}
+		_, err := writer.Key("k").IfFound(newest).Append(t.Context(), "", event)
+		require.NoError(t, err)
+		_, err = topic.Key("k").IfFound(newest).Append(t.Context(), "", event)
+		require.Equal(t, apierr.ReasonConflict, apierr.ReasonOf(err))
+	}
 }
 
 // increment adds 1 to the key "n". It reads by the topic's name, and writes by the name of to.

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
@@ -37,10 +38,11 @@ func (m *model) queuesOf(name string) (all []*queue) {
 	return all
 }
 
-// canGrow reports whether t may get the partitions of c: "A topic with -keys history or a by_key queue cannot grow".
+// canGrow reports whether t may get the partitions of c. Before format 6, a history and some queues exclude that.
 func (m *model) canGrow(t *topic, c record.TopicConfig) bool {
 	needsOne := func(q *queue) bool { return q.config.ByKey || q.config.RateLimit > 0 || q.config.Cron != "" }
-	if t.name == "default" || t.config.Keys == record.KeysHistory || slices.ContainsFunc(m.queuesOf(t.base()), needsOne) {
+	needsFormat6 := t.config.Keys == record.KeysHistory || slices.ContainsFunc(m.queuesOf(t.base()), needsOne)
+	if t.name == "default" || needsFormat6 && m.format < entry.Format6 {
 		return false
 	}
 	return c.Partitions > t.config.Partitions

@@ -9,7 +9,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/node/server"
-	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 )
@@ -103,21 +102,17 @@ func TestRefusedChangesOfPartitionsNameTheirCause(t *testing.T) {
 	setQueue := func(s *logv1.QueueSettings) error {
 		return call(r.root.SetQueue(r.ctx, &logv1.SetQueueRequest{Topic: "orders:2", Queue: "q", Settings: s})).err
 	}
-	require.NoError(t, setQueue(&logv1.QueueSettings{ByKey: new(true)}))
-	require.NoError(t, r.real.CreateTopic(r.ctx, "events", record.TopicConfig{Keys: record.KeysHistory}, 0))
 	changes := r.real.Topics().Changes()
 	for want, errs := range map[string][]error{
 		"applies to all": {
 			create("new:0", 0), create("orders:11", 0), create("orders:1.dead", 0), grow("orders:0", 12),
 			call(r.root.DeleteTopic(r.ctx, &logv1.DeleteTopicRequest{Topic: "orders:0"})).err,
 		},
-		"use another name":     {create("new.dead", 2), grow("default", 2), grow("orders2.dead", 2)},
-		"1 to 1000":            {create("new", 1001)},
-		"cannot be removed":    {grow("orders", 1), grow("orders", 10)},
-		`queue "q" has by_key`: {grow("orders", 12)},
-		`keys "history"`:       {grow("events", 2)},
-		"has one order":        {call(r.root.SetTopic(r.ctx, &logv1.SetTopicRequest{Topic: "orders", AppendOnly: new(true)})).err},
-		"nor cron":             {setQueue(&logv1.QueueSettings{Cron: new("* * * * *")})},
+		"use another name":    {create("new.dead", 2), grow("default", 2), grow("orders2.dead", 2)},
+		"1 to 1000":           {create("new", 1001)},
+		"cannot be removed":   {grow("orders", 1), grow("orders", 10)},
+		"has one order":       {call(r.root.SetTopic(r.ctx, &logv1.SetTopicRequest{Topic: "orders", AppendOnly: new(true)})).err},
+		"rate_limit and cron": {setQueue(&logv1.QueueSettings{Cron: new("* * * * *")})},
 	} {
 		for _, err := range errs {
 			require.ErrorContains(t, err, want)

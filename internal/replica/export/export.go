@@ -123,11 +123,14 @@ func (h Header) version() uint32 {
 func (h Header) Format() int { return max(h.neededFormat(), entry.FormatTables) }
 
 func (h Header) neededFormat() (format int) {
+	configs := make(map[string]record.TopicConfig, len(h.Topics))
 	for i := range h.Topics {
 		format = max(format, h.Topics[i].neededFormat())
+		configs[h.Topics[i].Name] = h.Topics[i].Config
 	}
 	for i := range h.Consumers {
-		format = max(format, entry.ConsumerFormat(&h.Consumers[i].Progress, h.Consumers[i].Pages))
+		c := &h.Consumers[i]
+		format = max(format, entry.ConsumerFormat(&c.Progress, c.Pages), entry.SharedQueueFormat(&c.Progress, configs[c.Topic]))
 	}
 	return format
 }

@@ -259,7 +259,7 @@ func consumerRefusal(e *dispatch.RefusedError) error {
 		return apierr.Invalid{Field: "done", Why: e.String() + " has not delivered this record"}
 	case v == machine.OnePartitionOnly:
 		return apierr.Invalid{Field: "queue", Why: fmt.Sprintf(
-			"topic %q has several partitions, so its queues can have neither rate_limit nor cron; use a topic with one", record.BaseTopic(e.Topic))}
+			"topic %q has several partitions, which share a queue's rate_limit and cron; set those by the bare name, in format 6 or later", record.BaseTopic(e.Topic))}
 	case v == machine.CompactsJobs:
 		return apierr.Precondition{Why: fmt.Sprintf("topic %q or that of its dead letters keeps only the newest record of each key, so a queue would lose jobs; "+
 			"use a cursor, or change the mode with logd topic set -keys history", e.Topic)}

@@ -34,10 +34,41 @@ func (s proxyClient) pagesOf(path, query string) (pages []string) {
 	return pages
 }
 
+// requireHistoryGoesOn has a topic grow between the pages of a history.
+func (s proxyClient) requireHistoryGoesOn(w fixture) {
+	const topic, history = "/v1/topics/grownhistory", "/v1/topics/grownhistory/history/k"
+	s.put(topic+"?keys=history", "").expect(201)
+	s.put(topic+"/keys/k", "a").expect(200)
+	s.put(topic+"/keys/k", "b").expect(200)
+	s.put(topic+"/keys/k", "c").expect(200)
+	next := s.get(history + "?n=2").header.Get("Logd-Next")
+	s.do("PATCH", topic+"?partitions=3", "").expect(200)
+	s.put(topic+":2/keys/k", "d").expect(200)
+	s.put(topic+":0/keys/k", "e").expect(200)
+	s.put(topic+":1/keys/k", "f").expect(200)
+	require.Equal(w, []string{"cde", "f"}, s.pagesOf(history, "?n=3&from="+next))
+	require.Equal(w, []string{"fedc", "ba"}, s.pagesOf(history, "?n=4&order=newest"))
+	require.Equal(w, []string{"abcd", "ef"}, s.pagesOf(history, "?n=4&from=1h&until=latest"))
+	s.get(history+"?from=4").expect(409, "PARTITIONED", "bookmark")
+	s.get(history+"?from=-1").expect(409, "PARTITIONED", "newest first")
+
+	page := s.get(history)
+	s.put(topic+"/keys/k", "g", "If-Match: "+page.header.Get("Logd-Last-Tag")).expect(200)
+	page = s.get(history + "?from=" + page.header.Get("Logd-Next"))
+	require.Equal(w, "g", page.values())
+	s.do("DELETE", topic+"/keys/k", "").expect(200)
+	s.put(topic+"/keys/k", "h").expect(200)
+	page = s.get(history + "?from=" + page.header.Get("Logd-Next"))
+	require.Empty(w, page.values())
+	require.NotEqual(w, "0", page.header.Get("Logd-Deleted-Before"))
+	require.Equal(w, "h", s.get(history+"?from="+page.header.Get("Logd-Next")).values())
+}
+
 // KF10
 func testKeysInPartitions(w fixture) {
 	const topic = "/v1/topics/sharedkeys"
 	s := w.start()
+	s.requireHistoryGoesOn(w)
 	s.put(topic+"?keys=newest&partitions=3", "").expect(201)
 	older := s.put(topic+":2/keys/k", "older").expect(200).etag()
 	s.get(topic+"/keys/k", "If-None-Match: "+older).expect(304)
@@ -49,7 +80,7 @@ func testKeysInPartitions(w fixture) {
 	found := s.do("POST", topic+"/lookup", `{"keys":["absent","k"]}`).expect(200, `[null,`, `"partition":1`)
 	require.Equal(w, whole, `"`+found.field("etag")+`"`)
 
-	s.get(topic+"/history/k").expect(409, "PARTITIONED")
+	require.Equal(w, whole, `"`+s.get(topic+"/history/k").expect(200, "newer", `"partition":1`).header.Get("Logd-Last-Tag")+`"`)
 	s.put(topic+"/keys/k", "x", "If-Match: 0").expect(409, "PARTITIONED")
 	for _, header := range []string{"If-Match: " + older, `If-Match: "other"`, "If-Match: " + older + ", 0", "If-None-Match: *"} {
 		require.Equal(w, whole, s.put(topic+"/keys/k", "x", header).expect(412, "in partition 1").etag(), header)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -50,7 +51,7 @@ func isTicking(c *machine.Consumer) bool { return c.Cron != "" && !c.Paused }
 
 // NextTick returns when a queue's next periodic job is due, or false if it gets none.
 func NextTick(c *machine.Consumer) (time.Time, bool) {
-	if !isTicking(c) {
+	if isLater := partitionOf(c.Topic) > 0 && !strings.HasSuffix(c.Topic, record.DeadSuffix); isLater || !isTicking(c) {
 		return time.Time{}, false
 	}
 	p := newTickPlan(c)
@@ -101,7 +102,7 @@ func (d *Dispatcher) Tick(ctx context.Context) (soonest time.Time, err error) {
 	var due []*machine.Consumer
 	ticking := 0
 	for c := range d.topics.Consumers.From(record.Consumer{Queue: true}) {
-		if !isTicking(c) {
+		if !isTicking(c) || t.followsFirst(c) { // partition 0 gets the one job of each tick
 			continue
 		}
 		ticking++
@@ -185,7 +186,7 @@ func (t *term) proposeTick(c *machine.Consumer, now clock.Time) (Proposal, error
 	if err != nil {
 		return nil, err
 	}
-	return t.raft.Append(record.Part{Topic: c.Topic, Count: 1, Records: records, Done: &m})
+	return t.raft.Append(record.Part{Topic: c.Topic, NamesPartition: true, Count: 1, Records: records, Done: &m})
 }
 
 func (t *term) isMirroredOrSealed(topic string) bool {

@@ -63,7 +63,7 @@ func (r *round) pick(rc *receiver) *pick {
 	}
 	p.free = int(r.Consumer.MaxOpen) - r.inFlight(&p.summary) - rc.leasesElsewhere
 	marks := len(r.marks)
-	r.q.rate.configure(&r.Consumer.QueueConfig, r.t.began, r.now)
+	r.rate().configure(&r.Consumer.QueueConfig, r.t.began, r.now)
 	p.redeliver()
 	// A worker that repeats its call gets only the jobs of the lost response. Otherwise each retry would lease more.
 	if len(p.deliveries) == 0 {

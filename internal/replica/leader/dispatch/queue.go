@@ -82,16 +82,18 @@ func newEpochState(c *machine.Consumer) *epochState {
 // round collects marks for one queue under its lock, and commits them as one batch. Rounds reach the log in the order in
 // which they had the lock.
 type round struct {
-	t *term
-	q *queue
+	t     *term
+	q     *queue
+	first *queue // that of partition 0, if it has the rate limit of this one
 	*epochState
 	catalog.ConsumerView
 	guarded clock.Time
 	now     time.Time // monotonic
 
-	marks    []record.Mark
-	applied  Proposal
-	verdicts []machine.Verdict // one for each mark, after await
+	hasReserved bool // the rate limit has a token for the next lease
+	marks       []record.Mark
+	applied     Proposal
+	verdicts    []machine.Verdict // one for each mark, after await
 }
 
 // propose runs a function with the queue locked and up to date, and proposes the marks that it adds. Unless it returns an
@@ -99,6 +101,7 @@ type round struct {
 func (t *term) propose(name record.Consumer, epoch uint64, fill func(*round)) (*round, error) {
 	t.Clock.Await() // a new leader's own clock may be wrong
 	q := t.queue(name)
+	first := t.queue(inFirstPartition(name))
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	// The view is read under the lock. An older one could put back the state of an epoch that a rewind has ended.
@@ -116,7 +119,11 @@ func (t *term) propose(name record.Consumer, epoch uint64, fill func(*round)) (*
 		q.state = newEpochState(view.Consumer)
 	}
 	r := &round{t: t, q: q, epochState: q.state, ConsumerView: view, guarded: t.Clock.Read(), now: time.Now()}
+	if t.followsFirst(view.Consumer) {
+		r.first = first
+	}
 	fill(r)
+	r.releaseToken()
 	// The marks are queued before the lock is released. The state machine refuses fresh jobs that come out of order (Q2).
 	return r, r.submit()
 }
@@ -161,7 +168,8 @@ func (r *round) countPending(m *record.Mark, delta int) {
 	}
 	if isLease(m) {
 		r.pendingLeases += delta
-		r.q.rate.reserved += delta
+		r.rate().count(delta)
+		r.releaseToken() // the lease itself counts from now on
 	}
 	if m.Key == 0 {
 		return
@@ -219,6 +227,10 @@ func (r *round) settle() {
 	for i := range r.marks {
 		m := &r.marks[i]
 		isAccepted := r.verdicts != nil && r.verdicts[i] == machine.Accepted
+		isUnknown := r.applied != nil && r.verdicts == nil
+		if isLease(m) && (isAccepted || isUnknown) {
+			r.rate().spend(now) // before the reservation ends, or another partition could take the same token
+		}
 		if isPick(m) {
 			r.countPending(m, -1)
 			if !isAccepted {
@@ -226,10 +238,6 @@ func (r *round) settle() {
 				// (Q2).
 				r.nextFresh = 0
 			}
-		}
-		isUnknown := r.applied != nil && r.verdicts == nil
-		if isLease(m) && (isAccepted || isUnknown) {
-			r.q.rate.spend(now)
 		}
 		l := r.leases[m.Offset]
 		if l == nil || l.number != m.Term {

@@ -1,12 +1,16 @@
 package dispatch
 
 import (
+	"cmp"
 	"math"
 	"slices"
+	"strings"
+	"sync"
 	"time"
 
 	"golang.org/x/time/rate"
 
+	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
@@ -15,7 +19,11 @@ import (
 //
 // A lease takes its token when it is committed. If it did so when it is picked, the bucket would refill during a slow commit,
 // and the leases of many seconds would begin together.
+//
+// The queues of all partitions use the bucket of partition 0. Users set a limit to protect another service, so a growth must not
+// multiply it.
 type leaseRate struct {
+	mu       sync.Mutex    // guards all below; no other lock is taken under it
 	isKnown  bool          // this term has seen the queue's settings
 	bucket   *rate.Limiter // nil: no limit
 	reserved int           // leases in flight
@@ -23,6 +31,8 @@ type leaseRate struct {
 
 // configure puts a queue's settings in force. A changed limit keeps the tokens, as far as they fit.
 func (l *leaseRate) configure(c *record.QueueConfig, termBegan, now time.Time) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	wasKnown := l.isKnown
 	l.isKnown = true
 	if c.RateLimit == 0 {
@@ -49,20 +59,31 @@ func (l *leaseRate) configure(c *record.QueueConfig, termBegan, now time.Time) {
 	}
 }
 
-// delay returns how long the next lease has to wait, unless one in flight is settled first.
-func (l *leaseRate) delay(now time.Time) time.Duration {
-	switch {
-	case l.bucket == nil:
-		return 0
-	case l.reserved >= l.bucket.Burst():
-		return MaxWait // only a commit can help
+// reserve counts another lease as in flight, if the limit permits that now. Otherwise it returns how long the lease has to wait.
+func (l *leaseRate) reserve(now time.Time) (delay time.Duration) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.bucket != nil {
+		missing := max(float64(l.reserved+1)-l.bucket.TokensAt(now), 0)
+		delay = time.Duration(missing / float64(l.bucket.Limit()) * float64(time.Second))
 	}
-	missing := max(float64(l.reserved+1)-l.bucket.TokensAt(now), 0)
-	return time.Duration(missing / float64(l.bucket.Limit()) * float64(time.Second))
+	if delay == 0 {
+		l.reserved++
+	}
+	return delay
+}
+
+// count changes the number of leases in flight.
+func (l *leaseRate) count(delta int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.reserved += delta
 }
 
 // spend takes the token of a committed lease.
 func (l *leaseRate) spend(now time.Time) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	// Leases that were picked under a higher limit leave no debt, which at a low one could stop the queue for weeks.
 	if l.bucket != nil && l.bucket.TokensAt(now) > 0.5 {
 		l.bucket.ReserveN(now, 1)
@@ -99,9 +120,44 @@ func (t *term) noteRate(name record.Consumer) {
 	q.rate.configure(&settings, t.began, time.Now())
 }
 
+// followsFirst reports whether a queue shares its rate limit and its schedule with that of partition 0.
+func (t *term) followsFirst(c *machine.Consumer) bool {
+	own := machine.WholeSettingsOf(c.QueueConfig)
+	if own == (record.QueueConfig{}) || partitionOf(c.Topic) == 0 {
+		return false
+	}
+	if !strings.HasSuffix(c.Topic, record.DeadSuffix) {
+		return true
+	}
+	// The partitions of dead letters come one by one, so each may have settings of its own.
+	first, _ := t.topics.Consumers.Find(inFirstPartition(c.Consumer))
+	return first.Consumer != nil && machine.WholeSettingsOf(first.Consumer.QueueConfig) == own
+}
+
+func inFirstPartition(name record.Consumer) record.Consumer {
+	name.Topic = record.BaseTopic(name.Topic)
+	return name
+}
+
+// rate returns the bucket for the round's leases.
+func (r *round) rate() *leaseRate { return &cmp.Or(r.first, r.q).rate }
+
+// releaseToken gives back a reservation of isWithinRate.
+func (r *round) releaseToken() {
+	if r.hasReserved {
+		r.hasReserved = false
+		r.rate().count(-1)
+	}
+}
+
 // isWithinRate reports whether the rate limit permits another lease. If not, it notes when to look again.
 func (p *pick) isWithinRate() bool {
-	delay := p.q.rate.delay(p.now)
+	if p.hasReserved {
+		return true
+	}
+	// A pick in another partition could take the token between this check and the lease, so the check reserves it.
+	delay := p.rate().reserve(p.now)
+	p.hasReserved = delay == 0
 	if delay > 0 {
 		p.isThrottled = true
 		p.scheduleRescan(p.now.Add(max(delay, time.Millisecond)))

@@ -304,7 +304,6 @@ func TestAWholeChangeCoversAllPartitionsOrNone(t *testing.T) {
 		l.allow(5, 9)
 		l.requireRefused(machine.TooMany, l.changeAll(create))
 		l.allow(6, 3)
-		l.requireRefused(machine.OnePartitionOnly, l.changeAll(dispatch.Change{Op: entry.Ensure, Fields: record.SetsRateLimit, QueueConfig: record.QueueConfig{RateLimit: 1}}))
 		atOffset := dispatch.Change{Op: entry.Ensure, Offset: new(record.Offset(0))}
 		require.IsType(t, new(catalog.PartitionedError), l.changeAll(atOffset))
 		l.requireRefused(machine.NoConsumer, l.changeAll(dispatch.Change{Op: entry.Rewind}))

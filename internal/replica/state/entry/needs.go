@@ -42,6 +42,12 @@ func ConsumerFormat(p *Progress, pages []jobs.Page) int {
 	)
 }
 
+// SharedQueueFormat returns the format that accepts a queue whose rate limit or schedule spans several partitions. It is no part
+// of ConsumerFormat, since the logs of older formats may have such entries, with a refusal as their verdict.
+func SharedQueueFormat(p *Progress, topic record.TopicConfig) int {
+	return needIf(Format6, topic.IsPartitioned() && (p.RateLimit != 0 || p.Cron != ""))
+}
+
 // TopicFormat returns the format that a topic's name and settings need.
 func TopicFormat(name string, c record.TopicConfig, settings record.KafkaSettings) int {
 	return (&TopicChange{Name: name, Config: c, KafkaSettings: settings}).neededFormat()

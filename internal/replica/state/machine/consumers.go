@@ -163,6 +163,8 @@ func (m *Machine) changeConsumer(change *entry.ConsumerChange, result *Result) V
 		return Accepted
 	case change.IsWhole:
 		return m.changeWhole(change, result)
+	case s.splitsWholeSettings(change):
+		return OnePartitionOnly
 	case change.Next > t.Next:
 		// The consumer would skip records that are yet to be appended.
 		return NotDelivered

@@ -138,28 +138,24 @@ func (m *Machine) closeLetterGaps(c *entry.TopicChange) Verdict {
 
 // GrowthObstacle says why t cannot get the count of partitions in the configuration to, or returns "". It does not know the
 // topic's queues.
-func (t *Topic) GrowthObstacle(to record.TopicConfig) string {
+func (t *Topic) GrowthObstacle(to record.TopicConfig, format int) string {
 	switch {
 	case to.PartitionCount() == t.Config.PartitionCount():
 	case to.PartitionCount() < t.Config.PartitionCount():
 		return "a partition cannot be removed"
+	case format >= entry.Format6:
 	case t.Config.Keys == record.KeysHistory, to.Keys == record.KeysHistory:
-		return `it has keys "history", and growing would split the history of a key`
+		return `it has keys "history"`
 	}
 	return ""
 }
 
-// GrowthObstacle returns a setting of the queue c that keeps its topic from growing, or "".
-func (c *Consumer) GrowthObstacle() string {
-	if c.ByKey {
-		return "by_key" // a key's jobs would run in two partitions at once
-	}
-	return settingForOnePartition(c.QueueConfig)
-}
-
-// settingForOnePartition returns a setting that each partition's queue would apply separately, against its purpose, or "".
-func settingForOnePartition(c record.QueueConfig) string {
+// GrowthObstacle returns a setting of the queue c that keeps its topic from growing, or "". Format 6 has none.
+func (c *Consumer) GrowthObstacle(format int) string {
 	switch {
+	case format >= entry.Format6:
+	case c.ByKey:
+		return "by_key"
 	case c.RateLimit != 0:
 		return "rate_limit"
 	case c.Cron != "":
@@ -168,9 +164,39 @@ func settingForOnePartition(c record.QueueConfig) string {
 	return ""
 }
 
+// WholeSettingsOf returns the settings that belong to the queues of all partitions together: those share one rate limit, and
+// partition 0 gets the periodic jobs.
+func WholeSettingsOf(c record.QueueConfig) (whole record.QueueConfig) {
+	if c.RateLimit != 0 {
+		whole.RateLimit, whole.RatePeriod, whole.RateBurst = c.RateLimit, c.RatePeriod, c.RateBurst
+	}
+	if c.Cron != "" {
+		whole.Cron, whole.CronZone = c.Cron, c.CronZone
+	}
+	return whole
+}
+
+// needsOnePartition reports whether a queue has settings that exclude several partitions, as some do before format 6.
+func (s *topics) needsOnePartition(c record.QueueConfig) bool {
+	return s.Format < entry.Format6 && WholeSettingsOf(c) != record.QueueConfig{}
+}
+
 // refusesQueue reports whether the topic of the named row has several partitions, which a queue's settings exclude.
 func (s *topics) refusesQueue(row string, c record.QueueConfig) bool {
-	return settingForOnePartition(c) != "" && s.byName(row).Config.IsPartitioned()
+	return s.needsOnePartition(c) && s.byName(row).Config.IsPartitioned()
+}
+
+// splitsWholeSettings reports whether a change of one partition's queue would give that another rate or schedule than the others.
+func (s *topics) splitsWholeSettings(change *entry.ConsumerChange) bool {
+	t := s.byName(change.Topic)
+	if s.Format < entry.Format6 || t == nil || !t.Config.IsPartitioned() {
+		return false
+	}
+	var now record.QueueConfig
+	if c := s.consumers.Get(change.Consumer); c != nil {
+		now = c.QueueConfig
+	}
+	return WholeSettingsOf(now) != WholeSettingsOf(now.With(change.QueueConfig, change.Fields))
 }
 
 // grow returns the verdict on the count of partitions in an update, and adds the new rows with their consumers.
@@ -184,12 +210,12 @@ func (m *Machine) grow(rows []*Topic, to record.TopicConfig, now int64, result *
 		// A copy has the partitions of its source, and nothing would copy those of a sealed topic.
 		return v
 	}
-	if first.GrowthObstacle(to) != "" {
+	if first.GrowthObstacle(to, s.Format) != "" {
 		return CannotGrow
 	}
 	for _, t := range rows {
 		for _, name := range s.queues.of(t.Name) {
-			if s.consumers.Get(name).GrowthObstacle() != "" {
+			if s.consumers.Get(name).GrowthObstacle(s.Format) != "" {
 				return CannotGrow
 			}
 		}

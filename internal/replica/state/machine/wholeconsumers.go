@@ -49,7 +49,7 @@ func (m *Machine) changeWhole(change *entry.ConsumerChange, result *Result) Verd
 		}
 	}
 	all := slices.Concat(existing, missing)
-	needsOne := func(c *entry.ConsumerChange) bool { return settingForOnePartition(c.QueueConfig) != "" }
+	needsOne := func(c *entry.ConsumerChange) bool { return s.needsOnePartition(c.QueueConfig) }
 	configures := change.Op == entry.Ensure || change.Op == entry.Configure || missing != nil
 	if len(rows) > 1 && configures && slices.ContainsFunc(all, needsOne) {
 		return OnePartitionOnly
@@ -123,7 +123,7 @@ func (s *topics) planCopies(first *Topic, count int, now int64) (copies []*entry
 				name := c.Consumer
 				name.Topic = record.RowName(base, partition)
 				switch {
-				case c.GrowthObstacle() != "", name.Check() != nil:
+				case c.GrowthObstacle(s.Format) != "", name.Check() != nil:
 					return nil, CannotGrow
 				case s.consumers.Get(name) == nil:
 					progress := entry.Progress{Consumer: name, QueueConfig: c.QueueConfig}
