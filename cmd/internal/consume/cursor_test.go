@@ -6,7 +6,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/internal/base/syntax"
 	"github.com/logd-io/logd/internal/clients/cli"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -29,7 +28,7 @@ func TestACursorEndsWhenARewindLeavesNothingToPrint(t *testing.T) {
 	require.NoError(t, err)
 	require.True(t, hasWork)
 
-	_, _, err = Rewind(t.Context(), topic, "c", syntax.Start{FromEnd: true})
+	_, err = topic.Cursor("c").Rewind(t.Context(), 1)
 	require.NoError(t, err)
 	require.NoError(t, p.streamOne(t.Context(), nil))
 }
