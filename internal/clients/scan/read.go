@@ -37,6 +37,22 @@ func (p *Page) isFull() bool { return p.Records == 0 || p.ScanBytes <= 0 }
 // ErrStop is what a callback returns to end the page before its record. That record stays unread.
 var ErrStop = errors.New("the page is full")
 
+// ErrLast is what a callback returns to end the page after its record. The scan then waits for no further record.
+var ErrLast = errors.New("the record has filled the page")
+
+// count notes the result of a callback, and returns it unless the record was taken.
+func (p *Page) count(result error) error {
+	switch {
+	case result == nil:
+		p.Records--
+	case errors.Is(result, ErrLast):
+		p.Records = 0
+	default:
+		return result
+	}
+	return nil
+}
+
 // Memory returns how many bytes Read may hold in addition to those of its Source.
 func (s *Scan) Memory() int {
 	if !s.query.Newest || s.rest.Len() == 0 {
@@ -214,13 +230,10 @@ func (s *Scan) planWindow(span Span, records int, size uint64) {
 
 // deliver passes a record to each if it matches.
 func (s *Scan) deliver(page *Page, response []byte, each func([]byte) error) error {
-	if s.matcher.Match(response) {
-		if err := each(response); err != nil {
-			return err
-		}
-		page.Records--
+	if !s.matcher.Match(response) {
+		return nil
 	}
-	return nil
+	return page.count(each(response))
 }
 
 // stream is Source.Stream, but returns the error of each unchanged, and fails if records are missing. each also gets what

@@ -65,14 +65,13 @@ func (w *Whole) Read(ctx context.Context, page Page, each func(partition uint32,
 			return ctx.Err() // no write would notice that the caller has gone
 		}
 		eachErr = each(step.Partition, step.Response)
-		if eachErr != nil {
-			return eachErr
+		if eachErr == nil {
+			left.Records--
 		}
-		left.Records--
-		return nil
+		return eachErr
 	})
 	// An error of the stream after a full page concerns the next page, which meets it again.
-	if errors.Is(err, ErrStop) || left.isFull() && eachErr == nil {
+	if errors.Is(err, ErrStop) || errors.Is(err, ErrLast) || left.isFull() && eachErr == nil {
 		return nil
 	}
 	return err
@@ -113,11 +112,13 @@ func (w *Whole) stream(ctx context.Context, req *logv1.TopicConsumeRequest, each
 	err := w.Source(ctx, req, func(response []byte) error {
 		step = w.decode(step, response)
 		stopped = each(step)
+		// Advance only after the delivery, so that a record that the callback refuses is in the next page.
+		if stopped == nil || errors.Is(stopped, ErrLast) {
+			w.Bookmark = step.Bookmark
+		}
 		if stopped != nil {
 			return ErrStop
 		}
-		// Advance only after the delivery, so that a record that the callback refuses is in the next page.
-		w.Bookmark = step.Bookmark
 		if isEnd, _ := varint(response, responseIsEnd); isEnd != 0 {
 			w.IsFinished = true
 			return ErrStop

@@ -52,6 +52,7 @@ type wholeStream struct {
 	cursor    *catalog.CursorScope // if set, only the query's bookmark counts
 	query     catalog.Query
 	heartbeat time.Duration // how long a proxy's stream may be silent; 0 for a client's
+	turn      proxyTurn
 	out       wholeWriter
 
 	reader      pageReader
@@ -134,11 +135,14 @@ func (w *wholeStream) pause(ctx context.Context, event <-chan struct{}) {
 
 // sendPage reads and sends one page. A proxy gets a message even if the rate limit or the memory allows no read for now.
 func (w *wholeStream) sendPage(ctx context.Context) (isAtEnd bool, _ error) {
+	if w.turn.isOver() {
+		return false, errTurnOver
+	}
 	mayRead, err := w.by.Rates.WaitRead(ctx, w.by.Principal, w.heartbeat)
 	if err != nil {
 		return false, err
 	}
-	limit := consumeBytes
+	limit := w.turn.pageLimit(consumeBytes)
 	if w.partitions > manyPartitions {
 		limit = largePageBytes
 	}
@@ -165,6 +169,9 @@ func (w *wholeStream) sendPage(ctx context.Context) (isAtEnd bool, _ error) {
 	var size volume
 	for i := range page {
 		size.add(len(page[i].Records), page[i].Frame)
+	}
+	if !w.turn.admit(page, size.memory) {
+		return false, errTurnOver
 	}
 	w.by.Rates.ChargeStreamed(w.by.Principal, size.records)
 	w.s.Metrics.count(size)

@@ -90,8 +90,12 @@ func (s *Service) fetchWhole(stream grpc.ServerStream, f *fetchCall) error {
 		if f.req.GetBookmark() != "" {
 			w.query.Bookmark = f.req.GetBookmark()
 		}
+		w.turn = proxyTurn{turnBytes: int(f.req.GetTurnBytes()), unreservedBytes: int(f.req.GetUnreservedBytes())}
 		w.out = wholeWriter{snd: snd, call: q, withBookmarks: req.GetAllPartitions() != nil}
-		return w.run(ctx)
+		if err := w.run(ctx); !errors.Is(err, errTurnOver) {
+			return err
+		}
+		return nil
 	})
 }
 

@@ -23,6 +23,8 @@ const fastFetchFactor = 2
 var (
 	errStalled = errors.New("no data and no heartbeat")
 	errClosed  = errors.New("the stream has ended")
+	// errFinished is errClosed for a stream that the node has ended with the status OK.
+	errFinished = fmt.Errorf("%w: the node has finished it", errClosed)
 )
 
 // fetch gets the records of a feed, from one node after another. It tracks the next offset itself, so after a node's
@@ -109,8 +111,9 @@ func (p *fetch) fetchFrom(ctx context.Context, r *reader, up route.Upstream) (er
 		req.MaxBytes *= fastFetchFactor
 	}
 	req.WithCompressed = p.asksForFrames
+	limit := p.sizeLimit(p.account, req)
 	first := true
-	return r.follow(ctx, up, &p.home, req, p.sizeLimit(), func(ctx context.Context, m *relay.ReceivedMessage) error {
+	return r.follow(ctx, up, &p.home, req, limit, func(ctx context.Context, m *relay.ReceivedMessage) error {
 		before := p.nextOffset
 		state := record.CleanStateOf(m.Bytes())
 		err := eachFetched(m.Bytes(), func(b record.Batch, frame fetchedFrame) error {

@@ -11,6 +11,7 @@ import (
 	"github.com/logd-io/logd/internal/base/wait"
 	"github.com/logd-io/logd/internal/proxy/calls/relay"
 	"github.com/logd-io/logd/internal/wire/largerecord"
+	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 )
 
 const (
@@ -43,15 +44,19 @@ type fetchMemory struct {
 	turnStart time.Time // when a stream was last opened with a reservation
 }
 
-// sizeLimit returns the limit for the messages of the next stream. Without a reservation, a fetch follows small
-// records as they are appended.
-func (p *fetchMemory) sizeLimit() grpc.CallOption {
+// sizeLimit returns the limit for the messages of the next stream, and may set the heartbeat of its request. Without a
+// reservation, a fetch follows small records as they are appended.
+func (p *fetchMemory) sizeLimit(account *membudget.Account, req *nodev1.FetchRequest) grpc.CallOption {
 	if !p.isReserved() {
 		if !p.memory.TrySpare(fetchBytes) {
 			return relay.SmallOnly
 		}
 	}
 	p.turnStart = time.Now()
+	// A fetch gives way only after a message. With the pacer's interval, an idle one could block others for 30 s.
+	if p.holdsScarceMemory(account) {
+		req.HeartbeatMs = uint32(heartbeat.Milliseconds())
+	}
 	if large := (p.memory.Size() - fetchBytes) / largeCopies; large > 0 {
 		return largerecord.Allow(large)
 	}
@@ -59,6 +64,11 @@ func (p *fetchMemory) sizeLimit() grpc.CallOption {
 }
 
 func (p *fetchMemory) isReserved() bool { return p.memory.Size() > 0 }
+
+// holdsScarceMemory reports whether the fetch has a reservation that others may soon need.
+func (p *fetchMemory) holdsScarceMemory(account *membudget.Account) bool {
+	return p.isReserved() && !account.HasSpare(membudget.Streams)
+}
 
 // checkTurn returns an error if the fetch should release its reservation after a message.
 func (p *fetchMemory) checkTurn(account *membudget.Account, isHeartbeat bool) error {

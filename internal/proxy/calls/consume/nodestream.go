@@ -1,6 +1,7 @@
 package consume
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -13,7 +14,7 @@ import (
 )
 
 // follow passes each message of one node's stream to the callback, which may free it. It returns the reason once the
-// callback or the stream fails, or the stream should move to another node. It sets the request's heartbeat.
+// callback or the stream fails, or the stream should move to another node. It sets the request's heartbeat, unless that has one.
 func (r *reader) follow(ctx context.Context, up route.Upstream, home *homeNode, req *nodev1.FetchRequest, limit grpc.CallOption,
 	each func(context.Context, *relay.ReceivedMessage) error,
 ) error {
@@ -36,7 +37,7 @@ func (r *reader) follow(ctx context.Context, up route.Upstream, home *homeNode, 
 			return cause
 		}
 		if errors.Is(err, io.EOF) {
-			return errClosed
+			return errFinished
 		}
 		return err
 	}
@@ -44,7 +45,7 @@ func (r *reader) follow(ctx context.Context, up route.Upstream, home *homeNode, 
 	if err != nil {
 		return causeOf(err)
 	}
-	req.HeartbeatMs = uint32(interval.Milliseconds())
+	req.HeartbeatMs = cmp.Or(req.GetHeartbeatMs(), uint32(interval.Milliseconds()))
 	// The first receive returns the reason of a failed send.
 	if err := cs.SendMsg(req); err == nil {
 		_ = cs.CloseSend()

@@ -56,7 +56,7 @@ func (t *tail) relayWhole(ctx context.Context, svc *Service, key hubKey, all *lo
 	}
 	f := &wholeFetch{
 		reader: svc.reader(key.topic, key.routing), account: account, request: request,
-		minPosition: max(t.startPosition, t.seenPosition), parts: make(chan wholePart),
+		minPosition: max(t.startPosition, t.seenPosition), parts: make(chan wholePart), isTailReady: make(chan struct{}),
 	}
 	if own := t.ownership; own != nil {
 		request.Cursor, request.Offset, request.CleanOffset = own.name.Name, 0, nil
@@ -72,7 +72,7 @@ func (t *tail) relayWhole(ctx context.Context, svc *Service, key hubKey, all *lo
 		if _, err := svc.relay.Rates.WaitRead(ctx, key.principal, 0); err != nil {
 			return clientError(ctx, context.Cause(ctx))
 		}
-		part, ok := <-f.parts // the fetch closes it when ctx ends
+		part, ok := f.nextPart()
 		switch {
 		case !ok && ctx.Err() != nil:
 			return clientError(ctx, context.Cause(ctx))
@@ -124,6 +124,7 @@ type wholePart struct {
 type wholeFetch struct {
 	*reader
 	fetchMemory
+	wholeTurn
 	account  *membudget.Account
 	request  *logv1.TopicConsumeRequest // the client's
 	home     homeNode
@@ -134,8 +135,20 @@ type wholeFetch struct {
 	minPosition record.Position
 	unsent      *wholePart // the tail was busy, so the fetch has paused with this part
 
-	parts chan wholePart
-	err   error // why parts was closed
+	parts       chan wholePart
+	isTailReady chan struct{} // the tail receives from it while it waits for a part
+	err         error         // why parts was closed
+}
+
+// nextPart blocks the tail until there is a part. It returns false once the fetch has ended, which it does with its context.
+func (f *wholeFetch) nextPart() (wholePart, bool) {
+	for {
+		select {
+		case part, ok := <-f.parts:
+			return part, ok
+		case <-f.isTailReady:
+		}
+	}
 }
 
 var errRangeComplete = errors.New("the range is complete")
@@ -145,6 +158,7 @@ func (f *wholeFetch) run(ctx context.Context) {
 	defer close(f.parts)
 	f.memory = f.account.Reserve(membudget.Streams)
 	defer f.memory.Release()
+	f.turnBytes = f.svc.cfg.FetchBytes
 	for f.err == nil {
 		up, isLeader, err := f.next()
 		if err != nil {
@@ -157,7 +171,7 @@ func (f *wholeFetch) run(ctx context.Context) {
 
 // goOnAfter prepares the next stream after the last one has ended with err. It returns an error if none follows.
 func (f *wholeFetch) goOnAfter(ctx context.Context, up route.Upstream, isLeader bool, err error) error {
-	needed, isAboutMemory := f.releaseAfter(err)
+	needed, isAboutMemory := f.endStream(err)
 	if part := f.unsent; part != nil {
 		f.unsent = nil
 		select {
@@ -168,6 +182,9 @@ func (f *wholeFetch) goOnAfter(ctx context.Context, up route.Upstream, isLeader 
 		if part.isEnd {
 			return errRangeComplete
 		}
+	}
+	if isAboutMemory {
+		f.awaitTail(ctx, errors.Is(err, errPaused))
 	}
 	if needed > 0 {
 		_ = f.memory.Wait(ctx, needed) // the switch below reports the end of ctx
@@ -206,7 +223,7 @@ func (f *wholeFetch) fetchFrom(ctx context.Context, up route.Upstream) error {
 	req.MaxBytes = uint32(f.svc.cfg.FetchBytes)
 	req.Bookmark = f.bookmark
 	req.MinIndex = f.minIndex
-	limit := f.sizeLimit()
+	limit := f.beginStream(req)
 	// The node chooses the size of responses, and does not know whether the proxy has memory for large ones.
 	asked := proto.CloneOf(f.request)
 	asked.WithLargeBatches = asked.WithLargeBatches && f.account.HasSpare(membudget.Streams)
@@ -225,9 +242,9 @@ func (f *wholeFetch) fetchFrom(ctx context.Context, up route.Upstream) error {
 			f.bookmark = resp.GetBookmark()
 		}
 		if msgs.Count() == 0 {
-			return f.checkTurn(f.account, true)
+			return f.checkAfterSilence(resp.GetBookmark() != "") // only a read makes a bookmark
 		}
-		isLarge := msgs.Bytes() > burst.MaxJoinedBytes
+		size := msgs.Bytes()
 		up.Answered()
 		f.noteProgress()
 		f.minPosition = max(f.minPosition, record.Position(resp.GetVisible()))
@@ -237,10 +254,10 @@ func (f *wholeFetch) fetchFrom(ctx context.Context, up route.Upstream) error {
 		if resp.GetIsEnd() {
 			return errRangeComplete
 		}
-		if isLarge && asked.WithLargeBatches && !f.account.HasSpare(membudget.Streams) {
+		if size > burst.MaxJoinedBytes && asked.WithLargeBatches && !f.account.HasSpare(membudget.Streams) {
 			return errNeedsTurn // the next stream asks for small responses
 		}
-		return f.checkTurn(f.account, false)
+		return f.checkAfterResponses(size)
 	})
 }
 

@@ -59,7 +59,7 @@ func (h recordHandler) listOne(ctx context.Context, x *exchange, sel selection) 
 	// The headers depend on the records: HTTP/1.0 needs their length, and a filter or holes decide where the page ends.
 	page := recordPage{x: x, form: sel.form}
 	err = s.Read(ctx, scan.Page{Records: sel.n, ScanBytes: scan.PageScanBytes}, func(response []byte) error {
-		return x.memory.withRecord(ctx, response, func(r *logv1.Record) error { return page.add(ctx, r) })
+		return page.addResponse(ctx, response)
 	})
 	if err != nil {
 		return err

@@ -63,7 +63,7 @@ func (recordHandler) listWhole(ctx context.Context, x *exchange, sel selection, 
 func (p *recordPage) adder(ctx context.Context, form valueForm) func(uint32, []byte) error {
 	return func(partition uint32, response []byte) error {
 		p.form = form.inPartition(&partition)
-		return p.x.memory.withRecord(ctx, response, func(r *logv1.Record) error { return p.add(ctx, r) })
+		return p.addResponse(ctx, response)
 	}
 }
 

@@ -47,6 +47,8 @@ type valueForm struct {
 	partition *uint32 // of the records; nil unless the request has the bare name of a topic with several
 
 	splicer *splicer // takes the large values of recordToJSON; nil: they stay in the result
+	// savesMemory gives the splicer all values but small ones. That costs a second pass over them.
+	savesMemory bool
 }
 
 var asStrings valueForm
@@ -124,7 +126,9 @@ func (f valueForm) recordToJSON(r *logv1.Record) *recordJSON {
 	return out
 }
 
-func (f valueForm) splices(shown []byte) bool { return f.splicer != nil && record.IsLarge(len(shown)) }
+func (f valueForm) splices(shown []byte) bool {
+	return f.splicer != nil && (record.IsLarge(len(shown)) || f.savesMemory && len(shown) > pieceBytes)
+}
 
 func (f valueForm) valueToJSON(shown []byte) any {
 	if f.splices(shown) {
