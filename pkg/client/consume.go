@@ -9,7 +9,9 @@ import (
 
 	"github.com/logd-io/logd/internal/clients/scan"
 	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/internal/wire/recorderr"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 // Consume calls fn with each record in order, starting at the given offset, and waits for more at the end of the log.
@@ -36,7 +38,7 @@ func (t *Topic) Visit(ctx context.Context, from uint64, fn func(*logv1.Record) e
 
 // VisitRange is Visit for the offsets [from, to). It returns after the last of them.
 func (t *Topic) VisitRange(ctx context.Context, from, to uint64, fn func(*logv1.Record) error) error {
-	return t.consume(ctx, &reading{next: from, end: to, lends: true}, func(string) {}, fn)
+	return t.consumeOnce(ctx, &reading{next: from, end: to, lends: true}, fn)
 }
 
 // noEnd is the end of a range that has none.
@@ -100,6 +102,42 @@ func contextStatus(ctx context.Context) error {
 	return nil
 }
 
+// consumeOnce is consume for a caller that does not resume. It finishes a range from before a growth.
+func (t *Topic) consumeOnce(ctx context.Context, r *reading, fn func(*logv1.Record) error) error {
+	var fnErr error
+	err := t.consume(ctx, r, func(string) {}, func(rec *logv1.Record) error {
+		fnErr = fn(rec)
+		return fnErr
+	})
+	refusal, isPartitioned := scan.AsPartitioned(err)
+	if !isPartitioned || fnErr != nil {
+		return err
+	}
+	first, err := t.firstPartitionFor(ctx, r, refusal)
+	if err != nil {
+		return err
+	}
+	return first.consume(ctx, r, func(string) {}, fn)
+}
+
+// firstPartitionFor returns partition 0 of a topic that has refused r, if that has the whole range. Otherwise its error has
+// the remedy.
+func (t *Topic) firstPartitionFor(ctx context.Context, r *reading, refusal apierr.Partitioned) (*Topic, error) {
+	if r.end == noEnd {
+		return nil, recorderr.AmbiguousOffset(refusal, "use FollowFrom, and store its Bookmark")
+	}
+	if t.id == 0 && !r.isOfFirstPartition {
+		return nil, scan.RefuseEnd(refusal)
+	}
+	id, err := scan.CheckEnd(ctx, t.wholeSource, refusal, t.id, r.end)
+	if err != nil {
+		return nil, err
+	}
+	first := t.client.Topic(record.PartitionName(refusal.Topic, 0)).WithID(id)
+	first.withTimes = t.withTimes
+	return first, nil
+}
+
 // consume reads until a stream breaks. It calls onHeader before the first call of fn. onHeader gets the client's position from
 // the server's header, or "" if the header has none.
 func (t *Topic) consume(ctx context.Context, r *reading, onHeader func(position string), fn func(*logv1.Record) error) error {
@@ -143,9 +181,10 @@ func (c *Client) ConsumeRange(ctx context.Context, from, to uint64, fn func(*log
 	return c.Log().ConsumeRange(ctx, from, to, fn)
 }
 
-// ConsumeRange is [Client.ConsumeRange] for the topic.
+// ConsumeRange is [Client.ConsumeRange] for the topic. It finishes a range that existed before the topic got more partitions.
+// To begin such a range after the growth, t needs the topic's id. Any other range of several partitions gets PARTITIONED.
 func (t *Topic) ConsumeRange(ctx context.Context, from, to uint64, fn func(*logv1.Record) error) error {
-	return t.consume(ctx, &reading{next: from, end: to}, func(string) {}, fn)
+	return t.consumeOnce(ctx, &reading{next: from, end: to}, fn)
 }
 
 // FollowRange is Follow for the offsets [from, to). It returns after the last of them.

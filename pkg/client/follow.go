@@ -128,6 +128,14 @@ func (t *Topic) follow(ctx context.Context, r *reading, fn func(*logv1.Record) e
 		case info.Reason == apierr.ReasonPartitioned && r.canCoverAllPartitions():
 			return followAll(readCtx, r.rest(t.id))
 		}
+		if refusal, ok := scan.AsPartitioned(err); ok {
+			var first *Topic
+			first, err = t.firstPartitionFor(readCtx, r, refusal)
+			if err == nil {
+				t = first
+				continue
+			}
+		}
 		if err := awaitResume(ctx, err, backoff.Next()); err != nil {
 			return err
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/logd-io/logd/internal/base/syntax"
 	"github.com/logd-io/logd/internal/clients/scan"
 	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/internal/wire/recorderr"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 
@@ -69,13 +70,20 @@ type Range struct {
 // Scan is no snapshot of a topic with keys: compaction may remove a record whose replacement lies beyond the range.
 //
 // Scan reads all partitions, and keeps the order of each partition and of each key. BeforeEnd counts in each partition, and
-// an offset fails with PARTITIONED.
+// an offset fails with PARTITIONED. The exception is a range up to an offset from before the topic grew, if t has the topic's id.
 func (t *Topic) Scan(ctx context.Context, r Range, fn func(*logv1.Record) error) error {
-	return t.ScanPartitions(ctx, r, func(_ *uint32, rec *logv1.Record) error { return fn(rec) })
+	// fn cannot tell whose offsets it gets, so its caller may pass one of any partition as the next From.
+	return t.scan(ctx, r, false, func(_ *uint32, rec *logv1.Record) error { return fn(rec) })
 }
 
 // ScanPartitions is like Scan, but also passes each record's partition. That is nil unless t has the bare name of a topic with several.
+// Oldest first, From may also be an offset from before the topic grew, as in [Topic.FollowPartitions].
 func (t *Topic) ScanPartitions(ctx context.Context, r Range, fn func(partition *uint32, rec *logv1.Record) error) error {
+	return t.scan(ctx, r, true, fn)
+}
+
+// scan is ScanPartitions. mayContinue allows all partitions to follow an offset of partition 0.
+func (t *Topic) scan(ctx context.Context, r Range, mayContinue bool, fn func(partition *uint32, rec *logv1.Record) error) error {
 	q := scan.Query{TopicID: t.id, From: r.From.at, Until: r.Until.asEnd(), Newest: r.NewestFirst, Filter: scan.Filter{
 		TimeFrom: r.TimeFrom, TimeUntil: r.TimeUntil, Key: r.Key, Header: r.Header, Text: r.Text,
 	}}
@@ -105,7 +113,7 @@ func (t *Topic) ScanPartitions(ctx context.Context, r Range, fn func(partition *
 		err = s.Read(ctx, page, func(response []byte) error { return deliver(nil, response) })
 	}
 	refusal, isPartitioned := scan.AsPartitioned(err)
-	if !isPartitioned || fnErr != nil || q.HasOffsets() {
+	if !isPartitioned || fnErr != nil {
 		return err
 	}
 	each := func(partition uint32, response []byte) error { return deliver(&partition, response) }
@@ -113,6 +121,18 @@ func (t *Topic) ScanPartitions(ctx context.Context, r Range, fn func(partition *
 		// The topic has grown during the scan, so the other partitions have only records from after the end of the range.
 		s.SetSource(t.sourceOf(record.PartitionName(refusal.Topic, 0)))
 		return s.Read(ctx, page, func(response []byte) error { return each(0, response) })
+	}
+	switch {
+	case q.EndsAtOffset():
+		first, err := t.firstPartitionFor(ctx, &reading{end: min(q.Until.Offset, noOffset)}, refusal)
+		if err != nil {
+			return err
+		}
+		return first.scan(ctx, r, false, func(_ *uint32, rec *logv1.Record) error { return fn(new(uint32), rec) })
+	case q.From.Exact && (q.Newest || !mayContinue):
+		return recorderr.AmbiguousOffset(refusal, "begin at a time, or at the earliest record")
+	case q.From.Exact:
+		return t.whole(q, true).Read(ctx, page, each)
 	}
 	ofKey := scan.KeyScan{Topic: refusal.Topic, Query: q, SourceOf: t.sourceOf}
 	get := func(ctx context.Context, req *logv1.GetKeyRequest) error {

@@ -12,7 +12,8 @@ import (
 
 // FollowPartitions is like [Topic.Follow], but begins at any Bound, and also passes each record's partition. That is nil
 // unless t has the bare name of a topic with several. BeforeEnd counts in each partition. An offset continues a read from
-// before the topic grew: partition 0 from that offset on, and the others from their start.
+// before the topic grew: partition 0 from that offset on, and the others from their start. An offset that cannot be from then
+// gets PARTITIONED.
 func (t *Topic) FollowPartitions(ctx context.Context, from Bound, fn func(partition *uint32, rec *logv1.Record) error) error {
 	followAll := func(ctx context.Context, q scan.Query) error {
 		return followWhole(ctx, t.whole(q, true), func(step scan.Step, rec *logv1.Record) error { return fn(&step.Partition, rec) })
@@ -48,6 +49,11 @@ func (t *Topic) whole(q scan.Query, withBatches bool) *scan.Whole {
 		return t.readEncoded(ctx, request, each)
 	}
 	return whole
+}
+
+// wholeSource is a scan.WholeSource for a read that does not resume.
+func (t *Topic) wholeSource(ctx context.Context, req *logv1.TopicConsumeRequest, each func([]byte) error) error {
+	return t.readEncoded(ctx, func() *logv1.TopicConsumeRequest { return req }, each)
 }
 
 // followWhole calls fn with each record of all partitions, and resumes as Follow does. It resumes only between two responses,

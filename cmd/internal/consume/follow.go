@@ -24,14 +24,16 @@ type follower struct {
 func follow(ctx context.Context, topic *client.Topic, o Options, show func(*uint32, *logv1.Record) error) error {
 	f := &follower{Options: o, show: show, matcher: o.Filter.Matcher()}
 	pinned, from, err := beginTail(ctx, topic, o.From)
-	_, isPartitioned := scan.AsPartitioned(err)
+	refusal, isPartitioned := scan.AsPartitioned(err)
 	switch {
 	case err == nil && o.Until != nil:
 		err = pinned.FollowRange(ctx, from, o.Until.Offset, func(r *logv1.Record) error { return f.deliver(nil, r) })
 	case err == nil:
 		err = pinned.FollowPartitions(ctx, client.AtOffset(from), f.deliver)
-	case isPartitioned && o.Until == nil && !o.From.Exact:
+	case isPartitioned && o.Until == nil:
 		err = topic.FollowPartitions(ctx, bound(o.From), f.deliver)
+	case isPartitioned:
+		err = scan.RefuseEnd(refusal)
 	}
 	if errors.Is(err, errEnd) {
 		return nil

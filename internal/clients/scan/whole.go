@@ -23,7 +23,8 @@ type WholeSource func(ctx context.Context, req *logv1.TopicConsumeRequest, each 
 type Whole struct {
 	Source WholeSource
 	// Query selects the records. If From is an offset, it continues a read from before a growth: partition 0 from that
-	// offset on, and the others from their start. Until must not be an offset. The first response sets TopicID.
+	// offset on, and the others from their start. The node refuses an offset that cannot be from then.
+	// Until must not be an offset. The first response sets TopicID.
 	Query Query
 	// Bookmark is the progress, which replaces the bounds of Query. It is empty until a server has responded.
 	Bookmark string

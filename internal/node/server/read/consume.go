@@ -14,6 +14,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/replica/store/pack"
 	"github.com/logd-io/logd/internal/wire/record"
+	"github.com/logd-io/logd/internal/wire/recorderr"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/commitlog"
@@ -144,7 +145,12 @@ func (s *Service) StreamTopic(req *logv1.TopicConsumeRequest, stream grpc.Server
 	if isNaive || req.GetAllPartitions() != nil {
 		return s.streamWhole(stream, q, req)
 	}
-	return s.streamFrom(stream, q)
+	err = s.streamFrom(stream, q)
+	if errors.As(err, new(*catalog.PartitionedError)) && !req.GetWithHoles() {
+		refusal := apierr.Partitioned{Topic: q.name, Partitions: uint32(max(s.Catalog.Partitions(q.name), 2))} // it may be deleted by now
+		return recorderr.AmbiguousOffset(refusal, recorderr.ResumeStream)
+	}
+	return err
 }
 
 // SendCursor sends the records from a cursor's offset on, each with its done token, until ctx ends. If retention overtakes

@@ -63,6 +63,8 @@ type wholeStream struct {
 	stuckSince  time.Time             // when the reads began to wait for this node; zero: they do not
 	heldAt      catalog.OpenError     // the last open record that the range has waited for
 	heldSince   time.Time             // when that wait began
+
+	checkedPartitions int // the progress of checkOffset
 }
 
 // run returns nil at the end of a range that has one. Otherwise it returns the error for the caller.
@@ -137,6 +139,9 @@ func (w *wholeStream) pause(ctx context.Context, event <-chan struct{}) {
 func (w *wholeStream) sendPage(ctx context.Context) (isAtEnd bool, _ error) {
 	if w.turn.isOver() {
 		return false, errTurnOver
+	}
+	if err := w.checkOffset(); err != nil {
+		return false, err
 	}
 	mayRead, err := w.by.Rates.WaitRead(ctx, w.by.Principal, w.heartbeat)
 	if err != nil {

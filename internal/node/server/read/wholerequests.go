@@ -34,7 +34,7 @@ func (s *Service) streamWhole(stream grpc.ServerStream, q readCall, req *logv1.T
 			}
 		}
 		w := &wholeStream{readCall: &q, query: s.wholeQuery(&q, req.GetAllPartitions())}
-		w.out = wholeWriter{snd: snd, call: &q, withBookmarks: req.GetAllPartitions() != nil}
+		w.out = wholeWriter{snd: snd, call: &q, withStart: req.GetAllPartitions() != nil}
 		return w.run(ctx)
 	})
 }
@@ -91,7 +91,7 @@ func (s *Service) fetchWhole(stream grpc.ServerStream, f *fetchCall) error {
 			w.query.Bookmark = f.req.GetBookmark()
 		}
 		w.turn = proxyTurn{turnBytes: int(f.req.GetTurnBytes()), unreservedBytes: int(f.req.GetUnreservedBytes())}
-		w.out = wholeWriter{snd: snd, call: q, withBookmarks: req.GetAllPartitions() != nil}
+		w.out = wholeWriter{snd: snd, call: q, withStart: req.GetAllPartitions() != nil}
 		if err := w.run(ctx); !errors.Is(err, errTurnOver) {
 			return err
 		}

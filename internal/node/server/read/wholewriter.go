@@ -33,11 +33,11 @@ const maxOwnFields = 240
 // wholeWriter encodes the ConsumeResponses of a wholeStream, and sends them in bursts. A proxy gets each burst inside a
 // FetchResponse and passes it on unchanged, so its clients get the same bytes as those of a node.
 type wholeWriter struct {
-	snd           *call.Sender
-	call          *readCall
-	withBookmarks bool
-	reader        pageReader
-	isBackward    bool
+	snd        *call.Sender
+	call       *readCall
+	withStart  bool // a response without a record describes the topic. A naive client would take it for a record
+	reader     pageReader
+	isBackward bool
 
 	cursor *catalog.CursorReader // the same reader, if it is one. Clients then get done tokens in place of bookmarks
 	done   []byte                // the encoded token of the record that is being added
@@ -65,7 +65,7 @@ func (o *wholeWriter) lastOffsetOf(b *catalog.PartitionBatch) record.Offset {
 // addStart precedes a page, and describes the topic.
 func (o *wholeWriter) addStart(topicID uint64, partitions int) {
 	o.bookmark = o.reader.AppendBookmarkBefore(o.bookmark[:0])
-	if o.withBookmarks {
+	if o.withStart {
 		o.gathered.Add(maxOwnFields, func(to []byte) []byte {
 			to = appendNumber(to, responseTopicID, topicID)
 			to = appendNumber(to, responsePartitions, uint64(partitions))
@@ -167,7 +167,7 @@ func (o *wholeWriter) addFrame(ctx context.Context, page []catalog.PartitionBatc
 // appendOwnFields completes the response of the last record.
 func (o *wholeWriter) appendOwnFields(to []byte) []byte {
 	to = appendNumber(to, responsePartition, uint64(o.page[o.batch].Partition))
-	if !o.withBookmarks || o.cursor != nil {
+	if o.cursor != nil {
 		return to
 	}
 	o.markLastRecord()

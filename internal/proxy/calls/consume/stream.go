@@ -124,8 +124,13 @@ func (t *tail) serve(ctx context.Context, svc *Service, key hubKey, req request)
 	}
 	isNaive := t.cursor == 0 && !t.withHoles && t.clean.Lowest() == nil
 	err := t.run(ctx, svc, key)
-	if !isNaive || apierr.ReasonOf(err) != apierr.ReasonPartitioned {
+	info, _ := apierr.From(err)
+	refusal, isPartitioned := errors.AsType[apierr.Partitioned](info.Err())
+	switch {
+	case !isPartitioned || t.withHoles:
 		return err
+	case !isNaive:
+		return recorderr.AmbiguousOffset(refusal, recorderr.ResumeStream)
 	}
 	if t.hub != nil {
 		key.topic = t.hub.key.topic // it has the topic's id

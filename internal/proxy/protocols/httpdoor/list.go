@@ -14,6 +14,7 @@ import (
 
 	"github.com/logd-io/logd/internal/base/limits/membudget"
 	"github.com/logd-io/logd/internal/clients/scan"
+	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 
@@ -25,18 +26,36 @@ func (h recordHandler) list(ctx context.Context, x *exchange) error {
 	if x.isTail() {
 		return h.tail(ctx, x)
 	}
-	sel, err := x.params.selection("earliest", defaultListRecords)
+	sel, bookmark, err := x.listSelection("earliest", defaultListRecords)
 	if err != nil {
 		return err
 	}
-	if x.params.Has("page") {
+	switch {
+	case x.params.Has("page"):
 		return h.listNextOfAll(ctx, x, sel)
+	case bookmark != "":
+		return h.poll(ctx, x, sel, bookmark)
 	}
 	err = h.listOne(ctx, x, sel)
-	if refusal, ok := scan.AsPartitioned(err); ok && !sel.HasOffsets() {
+	if refusal, ok := scan.AsPartitioned(err); ok {
 		return h.listFirstOfAll(ctx, x, sel, refusal)
 	}
 	return err
+}
+
+// listSelection is params.selection for a list or a tail, whose from may be a bookmark. The selection then has the default start.
+func (x *exchange) listSelection(from string, n uint64) (_ selection, bookmark string, _ error) {
+	p := &x.params
+	if scan.IsBookmark(p.Get("from")) {
+		bookmark = p.Get("from")
+		p.Del("from")
+		p.Del("clean_offset") // a poller sends it along, and the bookmark replaces it
+		if p.Get("order") == "newest" || record.BaseTopic(x.topic) != x.topic {
+			p.refuse("from", "is a bookmark, which reads all partitions oldest first: omit order=newest, and the partition in the topic's name")
+		}
+	}
+	sel, err := p.selection(from, n)
+	return sel, bookmark, err
 }
 
 // listOne lists a topic with one partition, or one partition of several.

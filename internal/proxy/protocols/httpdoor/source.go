@@ -64,6 +64,11 @@ func (t topicSource) Stream(ctx context.Context, s scan.Span, each func(response
 		})
 	}
 	err := t.x.backend.step(ctx, read)
+	if _, hasGrown := scan.AsPartitioned(err); hasGrown && record.BaseTopic(t.x.topic) == t.x.topic {
+		// The span was found while the topic had one partition, so the others have only later records.
+		t.x.topic = record.PartitionName(t.x.topic, 0)
+		err = t.x.backend.step(ctx, read)
+	}
 	return cmp.Or(stopped, err)
 }
 

@@ -102,7 +102,7 @@ type liveTail struct {
 
 // tail responds with the selected records as events, for as long as the client listens.
 func (recordHandler) tail(ctx context.Context, x *exchange) error {
-	sel, err := x.params.selection("latest", math.MaxUint64)
+	sel, bookmark, err := x.listSelection("latest", math.MaxUint64)
 	if err != nil {
 		return err
 	}
@@ -117,6 +117,8 @@ func (recordHandler) tail(ctx context.Context, x *exchange) error {
 		if err := t.resume(id); err != nil {
 			return err
 		}
+	} else if bookmark != "" {
+		t.coverAllPartitions(strings.TrimSuffix(bookmark, midRange))
 	}
 	ctx, cancel := x.api.endless(ctx)
 	defer cancel(nil)
@@ -155,12 +157,10 @@ func (t *liveTail) run(ctx context.Context) error {
 func (t *liveTail) deliver(ctx context.Context) error {
 	if t.whole == nil {
 		err := t.deliverOne(ctx)
-		// The offset of an event's id is from before the growth. That of a query could be meant for any partition.
-		needsPartition := t.sel.HasOffsets() && !t.fromEventID
-		if _, isPartitioned := scan.AsPartitioned(err); !isPartitioned || needsPartition {
+		if _, isPartitioned := scan.AsPartitioned(err); !isPartitioned {
 			return err
 		}
-		t.coverAllPartitions("")
+		t.coverAllPartitions("") // the node refuses an offset that cannot be from before the growth
 	}
 	return t.deliverWhole(ctx)
 }
@@ -269,9 +269,10 @@ func (t *liveTail) prepareRetry(err error) error {
 		t.restart()
 		return t.out.send(eventReset, earliestID, p)
 	case reason == apierr.ReasonTopicNotFound && !t.pinned:
+		hasBookmark := t.whole != nil && t.whole.Bookmark != ""
 		t.whole = nil // the next topic with this name may have one partition
 		// The old offset would skip the first records of the next topic with this name.
-		if t.sel.TopicID != 0 {
+		if t.sel.TopicID != 0 || hasBookmark {
 			t.restart()
 			t.sel.TopicID = 0
 			return t.out.send(eventReset, earliestID, p)
