@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/logd-io/logd/internal/base/syntax"
+	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 
@@ -41,8 +42,12 @@ type Step struct {
 	Bookmark string
 }
 
-// IsBookmark tells a node's bookmark from an offset and from the text of a KeyScan's Bookmark, which both begin with a digit or a sign.
-func IsBookmark(text string) bool { return strings.HasPrefix(text, "A") }
+// IsBookmark tells what a node continues from, its own bookmark or a record like 2:120, from an offset and from the text of a
+// KeyScan's Bookmark.
+func IsBookmark(text string) bool {
+	_, isPlace := record.ParsePlace(text)
+	return isPlace || strings.HasPrefix(text, "A")
+}
 
 // Read is like Scan.Read. A Whole with the same Query and the resulting Bookmark resumes after the page.
 func (w *Whole) Read(ctx context.Context, page Page, each func(partition uint32, response []byte) error) error {
