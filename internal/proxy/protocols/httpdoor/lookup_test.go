@@ -72,7 +72,8 @@ func testHistoryRanges(w fixture) {
 		s.put(topic+"/keys/wide", "a"+filler).expect(200)
 		s.put(topic+"/keys/wide", "b"+filler).expect(200)
 		for _, route := range []string{"/history", "/records"} {
-			require.Equal(w, "b|a", strings.ReplaceAll(strings.Join(s.pagesOf(topic+route, "?key=wide&order=newest"), "|"), filler, ""))
+			pages := strings.ReplaceAll(strings.Join(s.pagesOf(topic+route, "?key=wide&order=newest"), "|"), filler, "")
+			require.Equal(w, "b|a", strings.TrimSuffix(pages, "|"), "a full page does not look for another record")
 		}
 	}
 }

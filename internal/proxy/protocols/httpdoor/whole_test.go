@@ -77,7 +77,7 @@ func testTailsOfAllPartitions(w fixture) {
 	resumed = s.tail(records, "Last-Event-ID: "+atLatest)
 	resumed.next(`id: \S+ $`)
 	resumed.next(`id: .*"value":"e"`)
-	s.get(records+"?from=1", asEvents).expect(409, "PARTITIONED")
+	s.get(records+"?from=2", asEvents).expect(409, "PARTITIONED")
 
 	resumed = s.tail(records, "Last-Event-ID: "+beforeFirst)
 	resumed.next(`id: \S+ $`)
