@@ -3,6 +3,7 @@ package dispatch
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -65,12 +66,14 @@ func (t *term) isCurrent(scope catalog.CursorScope, epoch uint64) bool {
 // markOfPending returns the mark that carries out a pending commit. isAhead is false if that is applied or obsolete.
 func (t *term) markOfPending(ctx context.Context, token record.Mark) (_ record.Mark, isAhead bool, _ error) {
 	c, err := t.lookupCursor(ctx, scopeOf(&token))
+	if errors.Is(err, catalog.ErrRestoring) {
+		return token, false, err
+	}
 	// A pending commit from before a rewind would skip the records that the rewind has brought back.
 	if err != nil || c.Epoch != token.Epoch || c.IsUsedByGroup {
 		return token, false, nil //nolint:nilerr // the records are delivered again, as after a failover
 	}
-	mark, isAhead, err := t.topics.Records.MarkOf(c, token)
-	return mark, isAhead, err
+	return t.topics.Records.MarkOf(c, token)
 }
 
 // flush proposes the pending commits. It schedules itself again until all are applied or obsolete, or the term ends.
@@ -84,7 +87,7 @@ func (t *term) flush() {
 	var marks, finished []record.Mark
 	for _, token := range tokens {
 		switch mark, isAhead, err := t.markOfPending(context.Background(), token); {
-		case pack.InBucket(err) != nil: // the next flush gets further
+		case pack.InBucket(err) != nil, errors.Is(err, catalog.ErrRestoring): // the next flush gets further
 		case err != nil || !isAhead:
 			finished = append(finished, token)
 		case mark.Others != "": // it may be too large to share a batch

@@ -376,5 +376,5 @@ func (t *term) resume(ctx context.Context, caller Caller, scope catalog.CursorSc
 		v = machine.Accepted
 	}
 	token.Epoch = c.Epoch
-	return c, token, refusal(scope.Consumer, v)
+	return c, token, refusal(token.Consumer, v)
 }
