@@ -99,8 +99,8 @@ func TestACursorWaitsForARecord(t *testing.T) {
 
 func TestANewEpochInvalidatesTokensAndPendingCommits(t *testing.T) {
 	for name, move := range map[string]func(*leader){
-		"rewound":    func(l *leader) { require.NoError(l.t, l.change(billing, dispatch.Change{Op: entry.Rewind})) },
-		"deleted":    func(l *leader) { require.NoError(l.t, l.change(billing, dispatch.Change{Op: entry.Remove})) },
+		"rewound": func(l *leader) { require.NoError(l.t, l.change(billing, dispatch.Change{Op: entry.Rewind})) },
+		"deleted": func(l *leader) { require.NoError(l.t, l.change(billing, dispatch.Change{Op: entry.Remove})) },
 		"taken over": func(l *leader) {
 			l.holdExclusive("").Release()
 			require.EqualValues(l.t, 1, l.state(billing).Next, "a takeover keeps the pending commit")

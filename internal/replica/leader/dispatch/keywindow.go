@@ -51,13 +51,13 @@ func (w *queueWindow) find(rc *receiver) (windowEnds, error) {
 		// A scan does not see the pinned records below a floor. Only a rewind or a restore makes fresh jobs of those.
 		return rc.windowOfOldest(rows)
 	}
-	ends, err := w.finder.update(rc.t.topics, rows, from, wholeLog)
+	ends, err := w.finder.update(rc.t.topics, rows, from)
 	if err != nil || !rc.keys.awaitsCommit(rows, ends) {
 		return ends, err
 	}
 	// A new scan may reach further. Otherwise a job that has just been appended would wait for the commit of unrelated leases.
 	w.finder.forget()
-	return w.finder.update(rc.t.topics, rows, from, wholeLog)
+	return w.finder.update(rc.t.topics, rows, from)
 }
 
 // windowOfOldest returns a window that has only the oldest fresh job.

@@ -2,6 +2,7 @@ package dispatch
 
 import (
 	"cmp"
+	"math"
 	"time"
 
 	"github.com/logd-io/logd/internal/base/wait"
@@ -79,7 +80,7 @@ func (t *term) takeTurn(c *catalog.Cursor, reader uint32, patience time.Duration
 	}
 	held := &heldTurn{t: t, turn: tn, number: tn.number + 1, wasReader: tn.reader == reader}
 	// Until settle knows the start, no token is a later one.
-	*tn = turn{reader: reader, epoch: c.Epoch, number: held.number, busySince: time.Now(), start: wholeLog, changed: tn.changed}
+	*tn = turn{reader: reader, epoch: c.Epoch, number: held.number, busySince: time.Now(), start: math.MaxUint64, changed: tn.changed}
 	return held, obstacle{}
 }
 

@@ -3,7 +3,6 @@ package dispatch
 import (
 	"errors"
 	"hash/maphash"
-	"math"
 	"slices"
 
 	"github.com/logd-io/logd/internal/replica/store/catalog"
@@ -19,9 +18,6 @@ const (
 	// The pages of a scan double between these sizes, so that a short window reads little beyond its end.
 	firstScanPage = 4 << 10
 	lastScanPage  = 512 << 10
-
-	// wholeLog lies after every record.
-	wholeLog record.Position = math.MaxUint64
 )
 
 // window lets a consumer of a whole topic take the partitions in any order, and still get each key's records in the order of
@@ -41,7 +37,6 @@ type window struct {
 	topicID uint64          // of the first partition
 	starts  []record.Offset // by partition; the scan began there
 	ends    []record.Offset // by partition; after its last record in the window, or else its start. It is never changed in place
-	next    record.Position // no record from the ends on lies before this position
 
 	// stalled is the reader of a scan that waits for the bucket. A new one would begin again, and might never get the first
 	// records of 1,000 partitions into the cache at once.
@@ -51,8 +46,6 @@ type window struct {
 // windowEnds says how far a consumer may read each partition. It is immutable.
 type windowEnds struct {
 	offsets []record.Offset // by partition
-	// isOpen says that no unread record needs a window. The offsets are then the ends of the partitions.
-	isOpen bool
 }
 
 // of returns the offset below which the records of a partition may be delivered.
@@ -67,15 +60,14 @@ func offsetIn(offsets []record.Offset, partition int) record.Offset {
 }
 
 // update returns the ends of the current window, and finds the next one if the consumer has reached them all. The partitions
-// are the result of Catalog.Rows, and from has the first unread offset of each by number. Only records before the position
-// until need a window.
+// are the result of Catalog.Rows, and from has the first unread offset of each by number.
 //
 // It never waits for the bucket, so the caller may hold a lock. After an error that pack.IsPending, the next call gets further.
-func (w *window) update(topics *catalog.Catalog, partitions []catalog.Topic, from []record.Offset, until record.Position) (windowEnds, error) {
-	all := windowEnds{offsets: make([]record.Offset, partitionOf(partitions[len(partitions)-1].Name)+1), isOpen: true}
+func (w *window) update(topics *catalog.Catalog, partitions []catalog.Topic, from []record.Offset) (windowEnds, error) {
+	all := windowEnds{offsets: make([]record.Offset, partitionOf(partitions[len(partitions)-1].Name)+1)}
 	stable := catalog.StablePosition(partitions)
 	for i := range partitions {
-		end, err := orderedEnd(topics, &partitions[i], stable, until)
+		end, err := orderedEnd(topics, &partitions[i], stable)
 		if err != nil {
 			return windowEnds{}, err
 		}
@@ -89,14 +81,13 @@ func (w *window) update(topics *catalog.Catalog, partitions []catalog.Topic, fro
 			lagging++
 		}
 	}
-	// One partition alone needs no scan, unless the caller must learn whether it has passed until.
-	if until == 0 || lagging == 0 || lagging == 1 && until == wholeLog {
+	if lagging <= 1 { // one partition alone needs no scan
 		return all, nil
 	}
 	// After a rewind, the records before the starts are unread again, and the window knows nothing of their keys.
 	isValid := w.topicID == partitions[0].ID && !isAnyBelow(unread, w.starts)
-	if isFinished := !isAnyBelow(unread, w.ends); !isValid || isFinished && w.next < until {
-		if err := w.scan(topics, partitions, unread, until); err != nil {
+	if isFinished := !isAnyBelow(unread, w.ends); !isValid || isFinished {
+		if err := w.scan(topics, partitions, unread); err != nil {
 			return windowEnds{}, err
 		}
 	}
@@ -106,10 +97,10 @@ func (w *window) update(topics *catalog.Catalog, partitions []catalog.Topic, fro
 	return all, nil
 }
 
-// orderedEnd returns the offset below which the records of t may be delivered in each key's order. If the first open record of
-// any partition lies before the position until, a later record in t may have its key, and must wait for it.
-func orderedEnd(topics *catalog.Catalog, t *catalog.Topic, stable, until record.Position) (record.Offset, error) {
-	if stable >= min(until, t.PositionAfter, t.StablePosition()) {
+// orderedEnd returns the offset below which the records of t may be delivered in each key's order. A record that follows the first
+// open one of any partition may have its key, and must wait for it.
+func orderedEnd(topics *catalog.Catalog, t *catalog.Topic, stable record.Position) (record.Offset, error) {
+	if stable >= min(t.PositionAfter, t.StablePosition()) {
 		return t.ReadEnd(), nil
 	}
 	return topics.Records.OffsetFrom(t.NoWait(), stable)
@@ -129,7 +120,7 @@ func isAnyBelow(offsets, bounds []record.Offset) bool {
 func (w *window) forget() { *w = window{} }
 
 // scan replaces w with the window that begins at the offsets from.
-func (w *window) scan(topics *catalog.Catalog, partitions []catalog.Topic, from []record.Offset, until record.Position) (err error) {
+func (w *window) scan(topics *catalog.Catalog, partitions []catalog.Topic, from []record.Offset) (err error) {
 	reader := w.stalled
 	if w.topicID != partitions[0].ID || !slices.Equal(w.starts, from) {
 		reader = nil
@@ -142,12 +133,11 @@ func (w *window) scan(topics *catalog.Catalog, partitions []catalog.Topic, from 
 		}
 	}
 	// Later records may be in partitions that the caller does not know yet.
-	s := windowScan{stop: min(until, catalog.StablePosition(partitions)), ends: slices.Clone(from), keys: make(map[uint64]keyUse)}
+	s := windowScan{stop: catalog.StablePosition(partitions), ends: slices.Clone(from), keys: make(map[uint64]keyUse)}
 	err = s.read(reader)
 	switch {
 	case err == nil, s.records > 0: // a shorter window is valid too, and the next scan meets an error that lasts
 		w.ends = s.ends
-		w.next = s.next
 		return nil
 	case pack.IsPending(err):
 		w.stalled = reader
@@ -178,7 +168,6 @@ func readerFrom(topics *catalog.Catalog, partitions []catalog.Topic, from []reco
 type windowScan struct {
 	stop record.Position // the window has no record from here on
 	ends []record.Offset
-	next record.Position
 
 	keys           map[uint64]keyUse // by hash. Two keys with one hash can only make the window shorter
 	records, bytes int
@@ -201,7 +190,6 @@ func (s *windowScan) read(reader *catalog.Reader) error {
 			return err
 		}
 		if len(page) == 0 {
-			s.next = max(s.next, s.stop)
 			return nil
 		}
 		for i := range page {
@@ -221,12 +209,10 @@ func (s *windowScan) addBatch(b *catalog.PartitionBatch) (isComplete bool, err e
 			return false, err
 		}
 		_, rec = record.CutDue(rec)
-		s.next = b.PositionOf(offset)
 		// Only a topic that has replaced the caller's can have an unknown partition before the stop.
-		if s.next >= s.stop || b.Partition >= len(s.ends) || !s.addKey(rec, int32(b.Partition)) {
+		if b.PositionOf(offset) >= s.stop || b.Partition >= len(s.ends) || !s.addKey(rec, int32(b.Partition)) {
 			return true, nil
 		}
-		s.next++
 		s.ends[b.Partition] = offset + 1
 		s.records++
 		s.bytes += len(rec)

@@ -14,12 +14,12 @@ const (
 // Window is a window for tests.
 type Window struct{ w window }
 
-// Update returns the ends of the window of a topic, all of whose records need one.
+// Update returns the ends of the window of a topic.
 func (w *Window) Update(topics *catalog.Catalog, name string, from []record.Offset) ([]record.Offset, error) {
 	partitions, err := topics.Rows(name)
 	if err != nil {
 		return nil, err
 	}
-	ends, err := w.w.update(topics, partitions, from, wholeLog-1)
+	ends, err := w.w.update(topics, partitions, from)
 	return ends.offsets, err
 }

@@ -153,7 +153,7 @@ type follower struct {
 
 func (w *world) follow() *follower {
 	f := &follower{w: w, query: whole(w.random.IntN(3) == 0), values: map[string]bool{}, floorMovesBefore: w.floorMoves}
-	f.query.WithReplaced = true // the trims are unchecked. TestRandomCutsRefuseExactlyTheOutdatedValues has the rule for keys
+	f.query.WithReplaced = true  // the trims are unchecked. TestRandomCutsRefuseExactlyTheOutdatedValues has the rule for keys
 	f.query.Patience = pack.Wait // an interrupted page would keep records that the model deletes before the next
 	if w.random.IntN(4) == 0 {
 		f.query.Partition = w.random.IntN(w.Partitions(orders))
