@@ -39,13 +39,13 @@ only the record at the offset -from, and finds every record that was acknowledge
 With -cursor, it begins at that cursor's offset, and commits the records that it has written,
 so the next run resumes after them. Delivery is at-least-once. A record in a pipe is committed
 when the reader takes it, however late; an explicit -timeout limits that wait. The exit code is
-1 if the reader exits early, or if retention has deleted unread records.
+1 if the reader exits early, or if retention has deleted unread records. A cursor has one reader
+at a time: a second command waits, and takes over when the first ends.
 
 With -format json and nothing that selects records, the output is a copy of the topic. It then
 begins with the pinned jobs, which retention keeps only for queues.
 
-The command reads all partitions, and keeps each key's order between them. With -cursor, that
-needs a topic with keys, and excludes -exclusive. -from -5 counts in each partition.
+The command reads all partitions in the order of their appends. -from -5 counts in each partition.
 An offset needs one partition, like -topic orders:1. -offsets prints partition:offset.
 
 -template takes a Go template with these fields, and the functions json, base64 and hex:
@@ -65,8 +65,8 @@ consume -topic orders -from 1d -header region=eu -text refund
 consume -topic orders -format json -values json
 consume -topic orders -template '{{.Offset}}\t{{.Key}}\t{{.Value}}'
 consume -topic orders -cursor billing
-consume -topic orders -cursor billing -exclusive -f
-consume -topic orders -cursor billing -exclusive -f -take-over-after 5m
+consume -topic orders -cursor billing -f
+consume -topic orders -cursor billing -f -take-over-after 5m
 consume -linearizable -from 4711`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			connect := cli.ConnectFlags(fs, env, cli.Sidecar)
@@ -75,9 +75,9 @@ consume -linearizable -from 4711`,
 			getStyle := styleFlags(fs, env)
 			cursor := fs.String("cursor", "", "`name` of the cursor of -topic to read from and to commit. A new one begins at the lowest offset")
 			var owner client.FollowOptions
-			fs.BoolVar(&owner.Exclusive, "exclusive", false, "with -cursor: wait until no other exclusive consumer reads the cursor")
-			fs.BoolVar(&owner.TakeOver, "take-over", false, "with -exclusive: replace the cursor's owner at once")
-			syntax.DurationVar(fs, &owner.TakeOverAfter, "take-over-after", 0, "with -exclusive: replace the owner once records have waited this `duration` without a commit. Default: never")
+			fs.BoolVar(&owner.Exclusive, "exclusive", false, "with -cursor on one partition, like orders:1: have one reader at a time, as on a whole topic")
+			fs.BoolVar(&owner.TakeOver, "take-over", false, "with -cursor: replace the cursor's owner at once")
+			syntax.DurationVar(fs, &owner.TakeOverAfter, "take-over-after", 0, "with -cursor: replace the owner once records have waited this `duration` without a commit. Default: never")
 			return func(ctx context.Context, _ []string) error {
 				hasCursor := cli.IsSet(fs, "cursor")
 				o, rangeErr := getRange()
@@ -87,10 +87,8 @@ consume -linearizable -from 4711`,
 					return cli.Usagef("-cursor takes neither -from nor -linearizable; 'logd cursor rewind' moves a cursor")
 				case cli.IsSet(fs, "key") && connect.Cert == "":
 					return cli.Usagef("-key is the file with a certificate's key, and needs -cert; to search for a record's key, use -record-key")
-				case owner.Exclusive && !hasCursor:
-					return cli.Usagef("-exclusive needs -cursor")
-				case (owner.TakeOver || owner.TakeOverAfter != 0) && !owner.Exclusive:
-					return cli.Usagef("-take-over and -take-over-after need -exclusive")
+				case owner != client.FollowOptions{} && !hasCursor:
+					return cli.Usagef("-exclusive, -take-over and -take-over-after need -cursor")
 				case cli.IsSet(fs, "take-over-after") && owner.TakeOverAfter < record.MinTakeOverAfter:
 					return cli.Usagef("-take-over-after must be at least %v, not %v; -take-over replaces the owner at once", record.MinTakeOverAfter, owner.TakeOverAfter)
 				case err != nil:

@@ -152,8 +152,8 @@ func TestCursorAndQueueCommands(t *testing.T) {
 		require.Equal(t, strings.Repeat(line+"\n", 4), p.start().waitExit(0))
 		require.Contains(t, p.stderr.String(), "file too large")
 	})
-	user.run("an exclusive consumer takes over", func(t *testing.T, s shell) {
-		const consume = "consume -topic x -cursor c -exclusive -f"
+	user.run("a second consumer takes over", func(t *testing.T, s shell) {
+		const consume = "consume -topic x -cursor c -f"
 		s.ok("produce -topic x one")
 		first := s.prepare(consume).start().waitOutput("one")
 		s.waitOutput("cursor list -topic x", ` 1 +0 +- +true`)
@@ -189,7 +189,7 @@ func TestCursorAndQueueCommands(t *testing.T) {
 func TestConsumerUsageErrors(t *testing.T) {
 	s := shell{t, []string{"LOGD_ADDR=" + serveLister(t)}}
 	for _, line := range []string{
-		"consume -cursor c", "consume -topic t -cursor=", "consume -topic t -cursor c -from 1", "consume -exclusive",
+		"consume -cursor c", "consume -topic t -cursor=", "consume -topic t -cursor c -from 1", "consume -exclusive", "consume -take-over",
 		"cursor rewind -topic t c", "cursor delete t c", "queue describe q", "queue set -topic t q", "queue create -topic t a/b",
 		"work -topic t true", "work -queue q true", "work -topic t -queue q", "work -topic t -queue q -j 0 true",
 		"work -topic t -queue q -give-up-code 0 true", "work -topic t -queue q -give-up-code 256 true",
@@ -216,7 +216,7 @@ func TestConsumersAtAFollowerOutliveTheLeader(t *testing.T) {
 	}
 	produce("before")
 	worker := s.prepare("work -topic t -queue q cat").start()
-	reader := s.prepare("consume -topic t -cursor c -exclusive -f -timeout 1m").start().waitOutput("before")
+	reader := s.prepare("consume -topic t -cursor c -f -timeout 1m").start().waitOutput("before")
 	worker.waitOutput("before")
 	require.NoError(t, leader.Kill())
 	produce("after")

@@ -30,10 +30,8 @@ func TestReadersKeepTheOrderOfAKeyInSeveralPartitions(t *testing.T) {
 		s.pipe(0, s.ok("consume -topic t -format json"), "produce -topic copy -input json")
 		require.Equal(t, "f\n", s.exitsWith(4, "key get -topic copy gone k").stdout)
 	})
-	// A cursor keeps only the order of each key. The key gone has the value a, and one tombstone.
-	requireKeyOrder := func(t *testing.T, lines string) { require.Regexp(t, "^(a\nb|b\na)\nc\n\n?d\n\n{3,5}e\nf\n$", lines) }
 	user.run("a cursor", func(t *testing.T, s shell) {
-		requireKeyOrder(t, s.exitsWith(0, "consume -topic t -cursor c -f -n 2").stdout+s.exitsWith(0, "consume -topic t -cursor c").stdout)
+		requireOrder(t, s.exitsWith(0, "consume -topic t -cursor c -f -n 2").stdout+s.exitsWith(0, "consume -topic t -cursor c").stdout)
 		require.Empty(t, s.ok("consume -topic t -cursor c"))
 	})
 	user.run("batches", func(t *testing.T, _ shell) {
@@ -51,10 +49,7 @@ func TestReadersKeepTheOrderOfAKeyInSeveralPartitions(t *testing.T) {
 			}
 			done = batch.Done
 		}
-		requireKeyOrder(t, lines)
-	})
-	user.run("warnings", func(t *testing.T, s shell) {
-		require.Contains(t, s.exitsWith(0, "consume -topic t -n 1 -exclusive -cursor x").stderr, "no order between partitions")
+		requireOrder(t, lines)
 	})
 	user.run("more than a scan reads ahead", func(t *testing.T, s shell) {
 		s.ok("topic create -keys history -partitions 2 big")

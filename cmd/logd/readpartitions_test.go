@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -14,7 +15,6 @@ import (
 
 	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
-	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"
 	"github.com/logd-io/logd/pkg/devcluster"
 	"github.com/logd-io/logd/pkg/devcluster/clustertest"
@@ -90,11 +90,11 @@ func TestReadingAllPartitions(t *testing.T) {
 	})
 	user.run("a cursor in commands", func(t *testing.T, s shell) {
 		require.Equal(t, "a\nb\nc\nd\n", s.ok("consume -topic t -cursor c -n 4"))
-		require.Equal(t, "2:1\te\n", admin.ok("consume -topic t -cursor c -exclusive -offsets"))
+		require.Equal(t, "2:1\te\n", admin.ok("consume -topic t -cursor c -offsets"))
 		require.Empty(t, s.ok("consume -topic t -cursor c"))
 		require.Regexp(t, `(?s)4 partitions; its lag is 5.*t:2 was at offset 2`, s.ok("cursor rewind -topic t -to 1h c"))
 		printed := s.ok("consume -topic t -cursor c -f -n 2") + s.ok("consume -topic t -cursor c")
-		require.ElementsMatch(t, strings.Fields("a b c d e"), strings.Fields(printed))
+		require.Equal(t, "a\nb\nc\nd\ne\n", printed)
 		require.Contains(t, s.ok("cursor rewind -topic t -to earliest c"), "lag is 5")
 		require.Contains(t, s.ok("cursor rewind -topic t -to latest c"), "lag is 0")
 		s.ok("cursor delete -topic t c")
@@ -103,10 +103,10 @@ func TestReadingAllPartitions(t *testing.T) {
 	})
 	t.Run("a cursor over HTTP", func(t *testing.T) {
 		done := regexp.MustCompile(`"done":"(.*?)"`)
-		batch := callTopicRoute(t, c, http.MethodPost, "t/cursors/h/next?n=9")
-		require.Equal(t, 3, strings.Count(batch, `"partition":0`), batch)
+		batch := callTopicRoute(t, c, http.MethodPost, "t/cursors/h/next?n=4")
+		require.Regexp(t, `^{"records":\[({"partition":0,[^}]*},){3}{"partition":2,[^}]*}]`, batch)
 		batch = callTopicRoute(t, c, http.MethodPost, "t/cursors/h/next?n=9&done="+done.FindStringSubmatch(batch)[1])
-		require.Equal(t, 2, strings.Count(batch, `"partition":2`), batch)
+		require.Equal(t, 1, strings.Count(batch, `"partition":2`), batch)
 		require.Empty(t, callTopicRoute(t, c, http.MethodPut, "t/cursors/h?done="+done.FindStringSubmatch(batch)[1]))
 		require.Regexp(t, `"next_offset":5,"lag":0,.*"partitions":4`, callTopicRoute(t, c, http.MethodGet, "t/cursors/h"))
 		for to, want := range map[string]string{"earliest": `"lag":5`, "1h": `"lag":5`, "latest": `"lag":0`, "1": "PARTITIONED", "-1": "PARTITIONED"} {
@@ -132,7 +132,7 @@ func TestReadingAllPartitions(t *testing.T) {
 	user.run("followers outlive growth", func(t *testing.T, s shell) {
 		s.ok("produce -topic g a")
 		tail := s.prepare("consume -topic g -f -from -1 -n 7").start()
-		cursor := s.prepare("consume -topic g -f -cursor c -exclusive -n 7").start()
+		cursor := s.prepare("consume -topic g -f -cursor c -n 7").start()
 		for i, step := range []struct{ last, topic, values string }{{"a", "g:1", "b c"}, {"c", "g:2", "d e"}, {"e", "g:0", "f g"}} {
 			tail.waitOutput(step.last)
 			cursor.waitOutput(step.last)
@@ -144,7 +144,7 @@ func TestReadingAllPartitions(t *testing.T) {
 		require.Empty(t, s.ok("consume -topic g -cursor c"))
 	})
 	user.run("the Go client's loops outlive growth and a rewind", func(t *testing.T, s shell) {
-		for _, topic := range []string{"each", "batch"} {
+		for _, topic := range []string{"each", "batch", "follow"} {
 			s.ok("produce a -topic", topic)
 			ctx, stop := context.WithTimeout(t.Context(), time.Minute)
 			defer stop()
@@ -164,17 +164,19 @@ func TestReadingAllPartitions(t *testing.T) {
 				return err
 			}
 			var err error
-			if topic == "each" {
+			switch topic {
+			case "each":
 				err = cursor.Each(ctx, func(r *logv1.ConsumeResponse) error { return handle(r.GetPartition(), r.GetRecord()) })
-			} else {
+			case "follow":
+				err = cursor.Follow(ctx, client.FollowOptions{}, func(r *logv1.ConsumeResponse) error {
+					return cmp.Or(cursor.Commit(ctx, r.GetDone()), handle(r.GetPartition(), r.GetRecord()))
+				})
+			default:
 				err = cursor.EachBatch(ctx, 1, func(b client.Batch) error { return handle(b.Partition, b.Records[0]) })
 			}
 			require.ErrorIs(t, err, context.Canceled)
-			require.ElementsMatch(t, strings.Fields("0a 1b 0a 1b"), got)
+			require.Equal(t, strings.Fields("0a 1b 0a 1b"), got, topic)
 			require.Empty(t, s.ok("consume -cursor c -topic", topic))
-			require.Equal(t, apierr.ReasonPartitioned, apierr.ReasonOf(cursor.Follow(t.Context(), client.FollowOptions{}, nil)))
 		}
-		s.ok("topic create -partitions 501 wide")
-		require.ErrorContains(t, conn.Topic("wide").Cursor("c").EachBatch(t.Context(), 1, nil), "at most 500 partitions")
 	})
 }

@@ -32,20 +32,9 @@ type Client struct {
 	jobs   logv1.JobsClient
 	keys   logv1.KeysClient
 
-	dialed     *dialArguments             // a pointer keeps Client comparable
+	hasOptions bool                       // Dial got options of gRPC
 	lateHeader *atomic.Pointer[time.Time] // when ProduceBatchStream last failed to send its header in time
 	gets       *getJoiner                 // nil: each Get makes its own call
-}
-
-type dialArguments struct {
-	address string
-	conf    *tls.Config
-	opts    []grpc.DialOption
-}
-
-// redial repeats the call of Dial.
-func (c *Client) redial(more ...grpc.DialOption) (*Client, error) {
-	return Dial(c.dialed.address, c.dialed.conf, slices.Concat(c.dialed.opts, more)...)
 }
 
 // maxResponseBytes replaces gRPC's limit of 4 MiB, at which a reader would stop before a large record of a Kafka client.
@@ -111,7 +100,7 @@ func Dial(address string, conf *tls.Config, opts ...grpc.DialOption) (*Client, e
 	}
 	return &Client{
 		conn: conn, log: logv1.NewLogClient(conn), topics: logv1.NewTopicsClient(conn), jobs: logv1.NewJobsClient(conn), keys: logv1.NewKeysClient(conn),
-		dialed: &dialArguments{address, conf, opts}, lateHeader: new(atomic.Pointer[time.Time]),
+		hasOptions: len(opts) > 0, lateHeader: new(atomic.Pointer[time.Time]),
 		gets: newGetJoiner(logv1.NewKeysClient(conn), opts),
 	}, nil
 }

@@ -43,9 +43,9 @@ func ExampleCursor() {
 		return nil
 	}))
 
-	// Cursor.Follow leaves the commit to the caller. If several streams are exclusive, one reads and the others stand by.
+	// Cursor.Follow leaves the commit to the caller. Of several callers, one reads and the others stand by.
 	ctx, stop = context.WithCancel(context.Background())
-	fmt.Println(billing.Follow(ctx, client.FollowOptions{Exclusive: true}, func(r *logv1.ConsumeResponse) error {
+	fmt.Println(billing.Follow(ctx, client.FollowOptions{}, func(r *logv1.ConsumeResponse) error {
 		defer stop()
 		fmt.Printf("second run: %s\n", r.Record.Value)
 		return billing.Commit(ctx, r.Done)

@@ -20,8 +20,9 @@ import (
 // Cursor is a bookmark in a topic, which the cluster keeps for a program that handles one record after
 // the other. It needs a proxy or the leader, and is safe for concurrent use.
 //
-// On the bare name of a topic with several partitions, it reads them in turn, and each response names its partition.
-// If the topic has keys, Next and Each deliver each key's records in append order, also from different partitions.
+// On a topic's bare name, it reads all partitions in the order of their appends, also while the topic grows. If there are
+// several, each response names its partition. The cursor has one reader at a time, and others wait as standbys. On a
+// partition's name, readers share the cursor, and may get the same records.
 type Cursor struct {
 	client      *Client
 	topic, name string
@@ -34,7 +35,10 @@ func (t *Topic) Cursor(name string) *Cursor { return &Cursor{t.client, t.name, n
 
 // Next makes one call, which returns the next record. The token done is the field Done of the previous response, or empty
 // to begin at the cursor's offset. The cluster commits the cursor up to that token within about 100 ms. If no record
-// arrives within the given waiting time, the response has no record.
+// arrives within the given waiting time, the response has no record. It then has Standby if another reader has the cursor.
+//
+// A record gives its reader the turn until its next call or commit, for at most 30 seconds. A call with neither token nor
+// waiting time only looks: it waits for no other reader, and none waits for it.
 func (c *Cursor) Next(ctx context.Context, done string, wait time.Duration) (*logv1.ConsumeResponse, error) {
 	if err := checkNames(c.topic, c.name, false); err != nil {
 		return nil, err
@@ -54,6 +58,7 @@ func (c *Cursor) Commit(ctx context.Context, done string) error {
 
 // Each calls fn with each record from the cursor on, and commits the record if fn returns nil. After a crash the last
 // records may be delivered again. [Client.ProduceDone] prevents that, and fn may return ProduceDone's error unchanged.
+// If fn takes longer than 30 seconds, a standby gets the same record. [Cursor.EachBatch] and [Cursor.Follow] have no such limit.
 //
 // Each waits for the topic to be created, outlives restarts of servers, and follows a rewind. It returns
 // when fn fails, ctx ends, the cursor is deleted or the server refuses the call. Before that, it takes up
@@ -158,12 +163,12 @@ func (c *Cursor) checkExists(ctx context.Context) error {
 // FollowOptions are the options of [Cursor.Follow].
 type FollowOptions struct {
 	// Exclusive waits until no other exclusive stream owns the cursor. A stream that loses the cursor
-	// waits again, and its commits fail with CURSOR_MOVED.
+	// waits again, and its commits fail with CURSOR_MOVED. On a topic's bare name, every stream is exclusive.
 	Exclusive bool
-	// TakeOver replaces the owner at once. It needs Exclusive, and applies only once: after losing the cursor,
+	// TakeOver replaces the owner at once. It implies Exclusive, and applies only once: after losing the cursor,
 	// Follow waits like any standby.
 	TakeOver bool
-	// TakeOverAfter replaces a hung owner, once records have waited this long without any commit. It needs
+	// TakeOverAfter replaces a hung owner, once records have waited this long without any commit. It implies
 	// Exclusive, and is at least a second. If it is shorter than the time between a healthy owner's commits,
 	// consumers keep replacing each other. The default, 0, waits until the owner's stream ends.
 	TakeOverAfter time.Duration
@@ -172,14 +177,11 @@ type FollowOptions struct {
 // Follow is like Each, but it reads a stream, which is faster, and commits nothing. The caller passes a
 // Done to Commit from time to time, and fn may return Commit's error. After a broken connection, Follow
 // resumes after the last record that it passed to fn.
-//
-// It fails with PARTITIONED on the bare name of several partitions, since such a commit would cover only one. Use EachBatch there.
 func (c *Cursor) Follow(ctx context.Context, opt FollowOptions, fn func(*logv1.ConsumeResponse) error) error {
 	if err := checkNames(c.topic, c.name, false); err != nil {
 		return err
 	}
 	var done string
-	var skipped uint64 // since the last record
 	backoff := newBackoff()
 	for {
 		var fnErr error // the error of fn
@@ -188,10 +190,6 @@ func (c *Cursor) Follow(ctx context.Context, opt FollowOptions, fn func(*logv1.C
 			// Two consumers that took over at each reconnection would keep replacing each other.
 			opt.TakeOver = false
 			backoff.Reset()
-			skipped += res.GetSkipped()
-			if res.GetRecord() != nil {
-				res.Skipped, skipped = skipped, 0
-			}
 			fnErr = c.deliver(res, fn)
 			return fnErr
 		})
@@ -212,18 +210,25 @@ func (c *Cursor) Follow(ctx context.Context, opt FollowOptions, fn func(*logv1.C
 	}
 }
 
-// stream calls fn with a response for each record or hole of one stream, and returns why that ended.
+// stream calls fn with a response for each record of one stream, and returns why that ended. A response also has the
+// records that were skipped since the previous one.
 func (c *Cursor) stream(ctx context.Context, done string, opt FollowOptions, fn func(*logv1.ConsumeResponse) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	isExclusive := opt.Exclusive || opt.TakeOver || opt.TakeOverAfter != 0
+	// With with_holes, a stream would also need all_partitions, which the servers of v0.5.0 refuse beside a cursor.
 	stream, err := c.client.topics.ConsumeStream(ctx, &logv1.TopicConsumeRequest{
-		Topic: c.topic, Cursor: c.name, Done: done, Exclusive: opt.Exclusive, TakeOver: opt.TakeOver, TakeOverAfterMs: millis(opt.TakeOverAfter),
-		WithHoles: true, WithTimes: c.withTimes, WithBatches: true, WithLargeBatches: true,
+		Topic: c.topic, Cursor: c.name, Done: done, Exclusive: isExclusive, TakeOver: opt.TakeOver, TakeOverAfterMs: millis(opt.TakeOverAfter),
+		WithTimes: c.withTimes, WithBatches: true, WithLargeBatches: true,
 	}, batched.Codec())
+	var skipped uint64
 	deliver := func(res *logv1.ConsumeResponse) error {
-		if err := ctx.Err(); err != nil {
+		skipped += res.GetSkipped()
+		if err := ctx.Err(); err != nil || res.GetRecord() == nil {
 			return err
 		}
+		res.Skipped = skipped
+		skipped = 0
 		return fn(res)
 	}
 	for err == nil {

@@ -4,12 +4,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"math"
 	"sync"
+	"time"
 
-	"github.com/logd-io/logd/internal/clients/scan"
-	"github.com/logd-io/logd/internal/wire/record"
+	"golang.org/x/sync/semaphore"
+	"google.golang.org/protobuf/proto"
+
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 )
@@ -17,121 +17,69 @@ import (
 // Batch is one or more records of a cursor, in order.
 type Batch struct {
 	Records []*logv1.Record
-	Done    string // the token that finishes all of them
+	Done    string // the token that finishes all of them, and all earlier records
 	Skipped uint64 // how many unread records before or between them retention has deleted
-	// Partition is that of all records, if the cursor has the bare name of a topic with several.
-	Partition uint32
+	// Partition is that of all records from EachBatch, and that of the first from EachMixedBatch. Like Partitions, it is 0
+	// unless the cursor has the bare name of a topic with several.
+	Partition  uint32
+	Partitions []uint32 // the partition of each record
 }
 
 // EachBatch is like Each, but calls fn with all records that have arrived, up to limit. It never waits to fill a batch, and
 // reads as many records ahead, up to 64 MiB with the batch. For exactly-once processing, fn passes the batch's Done to one [Client.ProduceDone] or
 // [Client.AppendKeysDone], and may return its error.
 //
-// Overlapping batches could both be appended, so EachBatch owns the cursor as with [FollowOptions.Exclusive]. Further
-// callers wait as standbys. All consumers of the cursor must be exclusive.
+// Overlapping batches could both be appended, so EachBatch owns the cursor, and other readers wait as standbys. On a
+// partition's name, only those wait that set [FollowOptions.Exclusive].
 //
-// Several partitions each have their own stream and owner, so further callers may get some of them. fn still gets one batch
-// at a time. The streams share a second connection. Together they read 64 MiB ahead, and each another 128 KiB, a response and a record.
-// Beyond 500 partitions, EachBatch fails with PARTITIONED: use Each, or several clients.
-//
-// There is no order between partitions, and a key can be in several. So use Each to keep a copy of such a topic's keys.
+// A batch ends where the partition changes. If producers alternate between partitions, [Cursor.EachMixedBatch] gets larger batches.
 func (c *Cursor) EachBatch(ctx context.Context, limit int, fn func(Batch) error) error {
+	return (&batchReader{cursor: c, limit: limit, fn: fn}).run(ctx)
+}
+
+// EachMixedBatch is EachBatch, but a batch may have records of several partitions.
+func (c *Cursor) EachMixedBatch(ctx context.Context, limit int, fn func(Batch) error) error {
+	return (&batchReader{cursor: c, limit: limit, fn: fn, isMixed: true}).run(ctx)
+}
+
+// batchReader is one call of EachBatch or EachMixedBatch.
+type batchReader struct {
+	cursor  *Cursor
+	limit   int
+	isMixed bool
+	fn      func(Batch) error
+
+	hadRecords bool
+	failure    error // of the last call of fn, or of its commit
+}
+
+func (r *batchReader) run(ctx context.Context) error {
+	c := r.cursor
 	if err := checkNames(c.topic, c.name, false); err != nil {
 		return err
 	}
-	if limit < 1 {
+	if r.limit < 1 {
 		return apierr.Invalid{Field: "limit", Why: "must be at least 1"}
 	}
-	var fnErr error
-	err := c.eachBatch(ctx, limit, new(readAhead), func(_ context.Context, b Batch) error {
-		fnErr = fn(b)
-		return fnErr
-	})
-	refusal, isPartitioned := scan.AsPartitioned(err)
-	if !isPartitioned || apierr.ReasonOf(fnErr) == apierr.ReasonPartitioned {
-		return err
-	}
-	return c.eachBatchOfPartitions(ctx, refusal.Partitions, limit, fn)
-}
-
-// maxBatchPartitions leaves half of a connection's calls to commits and outputs, which would otherwise wait forever.
-const maxBatchPartitions = 500
-
-func (c *Cursor) eachBatchOfPartitions(ctx context.Context, count uint32, limit int, fn func(Batch) error) error {
-	ctx, stop := context.WithCancelCause(ctx)
-	defer stop(nil)
-	checkCount := func(count uint32) {
-		if count > maxBatchPartitions {
-			stop(fmt.Errorf("EachBatch reads at most %d partitions: %w", maxBatchPartitions, apierr.Partitioned{Topic: c.topic, Partitions: count}))
-		}
-	}
-	checkCount(count)
-	probe := func(ctx context.Context) error {
-		_, err := c.client.Topic(c.topic).Offsets(ctx)
-		refusal, _ := scan.AsPartitioned(err)
-		checkCount(refusal.Partitions)
-		return err
-	}
-	second, release, err := c.client.dialForPartitions(ctx)
-	if err != nil {
-		return err
-	}
-	defer release()
-	var ahead readAhead
-	turn := make(chan struct{}, 1) // serves the partitions in the order of their arrival
-	return scan.FollowPartitions(ctx, count, probe, func(ctx context.Context, partition uint32) error {
-		one := *c
-		one.client = second
-		one.topic = record.PartitionName(c.topic, int(partition))
-		return one.eachBatch(ctx, limit, &ahead, func(streamCtx context.Context, b Batch) error {
-			turn <- struct{}{}
-			defer func() { <-turn }()
-			if streamCtx.Err() != nil {
-				return errStreamEnded
-			}
-			b.Partition = partition
-			err := fn(b)
-			if err != nil && !one.isMoved(err) && !one.hasReason(err, apierr.ReasonAlreadyDone) {
-				stop(err) // before another partition gets its turn
-			}
-			return err
-		})
-	})
-}
-
-// errStreamEnded drops a batch whose stream has ended while it waited for its turn. A standby may have its records.
-var errStreamEnded = errors.New("the stream has ended")
-
-// eachBatch is EachBatch for one partition. fn also gets the context of the batch's stream.
-func (c *Cursor) eachBatch(ctx context.Context, limit int, ahead *readAhead, fn func(context.Context, Batch) error) error {
 	backoff := newBackoff()
-	hadResponse := false
 	for {
-		var failed error // the error of fn or of its commit
-		err := c.streamBatches(ctx, limit, ahead, func(streamCtx context.Context, b Batch) error {
-			hadResponse = true
-			backoff.Reset()
-			err := fn(streamCtx, b)
-			if errors.Is(err, errStreamEnded) {
-				return context.Cause(streamCtx)
+		r.failure = nil
+		err := r.readStream(ctx, backoff.Reset)
+		if r.failure == nil && apierr.ReasonOf(err) == apierr.ReasonPartitioned {
+			if err := r.readSingly(ctx); !errors.Is(err, errTryStream) {
+				return err
 			}
-			failed = err
-			if failed == nil || c.hasReason(failed, apierr.ReasonAlreadyDone) {
-				// The batch is handled. If the end of ctx stopped its commit, it would come again.
-				ctx, cancel := withGrace(ctx, finalCallTimeout)
-				defer cancel()
-				failed = c.Commit(ctx, b.Done)
-			}
-			return failed
-		})
-		if !c.isMoved(err) && (failed != nil || !retryPredicate(hadResponse)(err)) {
-			return cmp.Or(failed, ctx.Err(), err)
+			continue
+		}
+		isFinal := r.failure != nil || !retryPredicate(r.hadRecords)(err)
+		if isFinal && !c.isMoved(err) {
+			return cmp.Or(r.failure, ctx.Err(), err)
 		}
 		if pauseAfter(ctx, err, backoff.Next()) != nil {
 			return ctx.Err()
 		}
 		// A new stream would create a deleted cursor again, and redeliver the whole topic.
-		if hadResponse || c.isMoved(err) {
+		if r.hadRecords || c.isMoved(err) {
 			if err := c.checkExists(ctx); err != nil {
 				return err
 			}
@@ -139,44 +87,113 @@ func (c *Cursor) eachBatch(ctx context.Context, limit int, ahead *readAhead, fn 
 	}
 }
 
-// streamBatches calls fn with the batches of one exclusive stream, which begins after the last commit.
-func (c *Cursor) streamBatches(ctx context.Context, limit int, ahead *readAhead, fn func(context.Context, Batch) error) error {
-	held := heldRecords{all: ahead}
-	defer held.release(math.MaxInt)
+var errTryStream = errors.New("try a stream again")
+
+// readSingly serves the upgrade from v0.5.0, whose servers cannot stream several partitions. It passes batches of one
+// record to fn, and returns errTryStream after a minute.
+func (r *batchReader) readSingly(ctx context.Context) error {
+	start := time.Now()
+	return r.cursor.Each(ctx, func(res *logv1.ConsumeResponse) error {
+		if time.Since(start) > time.Minute {
+			return errTryStream
+		}
+		return r.fn(r.firstBatch([]*logv1.ConsumeResponse{res}))
+	})
+}
+
+const (
+	// maxReadAhead is how many bytes of records a batchReader holds. It exceeds the largest response.
+	maxReadAhead = 64 << 20
+	// decodedOverhead is roughly what a response takes in memory beyond its record's encoding.
+	decodedOverhead = 384
+)
+
+func memoryOf(res *logv1.ConsumeResponse) int64 {
+	return int64(proto.Size(res.GetRecord()) + decodedOverhead)
+}
+
+// readStream handles the records of one exclusive stream, which begins after the last commit. It calls progress before each batch.
+func (r *batchReader) readStream(ctx context.Context, progress func()) error {
 	var reader sync.WaitGroup
 	defer reader.Wait()
-	ctx, cancel := context.WithCancelCause(ctx)
+	// The stream outlives ctx. Otherwise a standby could take over before the last commit, and repeat that batch.
+	streamCtx, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer cancel(nil)
-	arrived := make(chan *logv1.ConsumeResponse, limit)
+	memory := semaphore.NewWeighted(maxReadAhead)
+	arrived := make(chan *logv1.ConsumeResponse, r.limit)
 	reader.Go(func() {
-		defer close(arrived)
-		cancel(c.stream(ctx, "", FollowOptions{Exclusive: true}, func(res *logv1.ConsumeResponse) error {
-			if err := held.add(ctx, res.GetRecord()); err != nil {
+		cancel(r.cursor.stream(streamCtx, "", FollowOptions{Exclusive: true}, func(res *logv1.ConsumeResponse) error {
+			if err := memory.Acquire(streamCtx, memoryOf(res)); err != nil {
 				return err
 			}
 			select {
 			case arrived <- res:
-			case <-ctx.Done():
+			case <-streamCtx.Done():
 			}
-			return ctx.Err()
+			return streamCtx.Err()
 		}))
 	})
-	var b Batch
-	for res := range arrived {
-		b.Skipped += res.GetSkipped()
-		if res.GetRecord() != nil {
-			b.Records = append(b.Records, res.GetRecord())
-			b.Done = res.GetDone()
+	var gathered []*logv1.ConsumeResponse
+	var held int64
+	for {
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-streamCtx.Done():
+			return context.Cause(streamCtx)
+		case res := <-arrived:
+			gathered = append(gathered, res)
+			held += memoryOf(res)
 		}
-		isReady := len(b.Records) == limit || len(b.Records) > 0 && len(arrived) == 0
-		// After the stream has ended, a standby may own the cursor and get the same records.
-		if isReady && ctx.Err() == nil {
-			if err := fn(ctx, b); err != nil {
-				return err
-			}
-			held.release(len(b.Records))
-			b = Batch{}
+		if len(gathered) < r.limit && len(arrived) > 0 {
+			continue
 		}
+		r.hadRecords = true
+		progress()
+		r.failure = r.handle(ctx, streamCtx, gathered)
+		if r.failure != nil {
+			return r.failure
+		}
+		memory.Release(held)
+		gathered = nil
+		held = 0
 	}
-	return context.Cause(ctx)
+}
+
+// handle passes records to fn, in as few batches as it may. One commit covers all batches that fn has accepted.
+func (r *batchReader) handle(ctx, streamCtx context.Context, rest []*logv1.ConsumeResponse) error {
+	var done string
+	var fnErr error
+	// After the stream has ended, a standby may own the cursor and get the same records.
+	for len(rest) > 0 && ctx.Err() == nil && streamCtx.Err() == nil {
+		b := r.firstBatch(rest)
+		if err := r.fn(b); err != nil && !r.cursor.hasReason(err, apierr.ReasonAlreadyDone) {
+			fnErr = err
+			break
+		}
+		done = b.Done
+		rest = rest[len(b.Records):]
+	}
+	if done == "" {
+		return fnErr
+	}
+	// If the end of ctx stopped the commit, the handled records would come again.
+	ctx, cancel := withGrace(ctx, finalCallTimeout)
+	defer cancel()
+	return cmp.Or(fnErr, r.cursor.Commit(ctx, done))
+}
+
+// firstBatch returns the longest batch with which the responses begin. There is at least one, and each has a record.
+func (r *batchReader) firstBatch(responses []*logv1.ConsumeResponse) Batch {
+	b := Batch{Partition: responses[0].GetPartition()}
+	for _, res := range responses {
+		if !r.isMixed && res.GetPartition() != b.Partition {
+			break
+		}
+		b.Records = append(b.Records, res.GetRecord())
+		b.Partitions = append(b.Partitions, res.GetPartition())
+		b.Skipped += res.GetSkipped()
+		b.Done = res.GetDone()
+	}
+	return b
 }

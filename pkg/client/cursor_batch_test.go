@@ -2,8 +2,12 @@ package client_test
 
 import (
 	"context"
+	"fmt"
+	"io"
+	"slices"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -21,7 +25,7 @@ func TestEachBatchDropsWhatItHasReadAheadWhenTheCursorMoves(t *testing.T) {
 				return <-results
 			})
 		}()
-		require.True(s, s.respond(&logv1.ConsumeResponse{HoleEnd: 9, Skipped: 3, Done: "hole"}).(*logv1.TopicConsumeRequest).Exclusive)
+		require.True(s, s.respond(&logv1.ConsumeResponse{Skipped: 3, Done: "gap"}).(*logv1.TopicConsumeRequest).Exclusive)
 		s.respond(withDone("a"))
 		require.EqualValues(s, 3, (<-batches).Skipped)
 		for _, done := range []string{"b", "c", "d"} {
@@ -44,9 +48,9 @@ func TestEachBatchDropsWhatItHasReadAheadWhenTheCursorMoves(t *testing.T) {
 	})
 }
 
-func TestEachBatchBoundsWhatAllPartitionsReadAhead(t *testing.T) {
+func TestEachBatchBoundsWhatItReadsAhead(t *testing.T) {
 	withFixture(t, func(s *fixture) {
-		const partitions, recordsInBudget = 8, 64
+		const recordsInBudget = 64
 		proceed := make(chan struct{})
 		handled := 0
 		go func() {
@@ -56,7 +60,6 @@ func TestEachBatchBoundsWhatAllPartitionsReadAhead(t *testing.T) {
 				return nil
 			})
 		}()
-		s.respond(apierr.Partitioned{Topic: "t", Partitions: partitions})
 		large := &logv1.ConsumeResponse{Record: &logv1.Record{Value: make([]byte, 1<<20-1000)}, Done: "d"}
 		sent := 0
 		// serve responds until the client is idle.
@@ -77,11 +80,94 @@ func TestEachBatchBoundsWhatAllPartitionsReadAhead(t *testing.T) {
 			}
 		}
 		serve()
-		require.Equal(s, recordsInBudget+partitions, sent)
+		require.Equal(s, recordsInBudget+1, sent)
 		close(proceed)
 		serve()
 		s.stop()
 		require.ErrorIs(s, <-s.ended, context.Canceled)
 		require.Equal(s, 2*recordsInBudget, handled)
+	})
+}
+
+func inPartition(partition uint32, tokens ...string) *logv1.ConsumeResponse {
+	return &logv1.ConsumeResponse{Partition: &partition, Records: slices.Repeat([]*logv1.Record{{}}, len(tokens)), DoneTokens: tokens}
+}
+
+func TestBatchesOfSeveralPartitions(t *testing.T) {
+	type loop = func(*client.Cursor, context.Context, int, func(client.Batch) error) error
+	for name, tc := range map[string]struct {
+		loop      loop
+		batches   []string
+		committed string
+	}{
+		"one commit covers the accepted batches": {(*client.Cursor).EachBatch, []string{"1 [1 1] c", "0 [0] d", "2 [2] e"}, "d"},
+		"mixed":                                  {(*client.Cursor).EachMixedBatch, []string{"1 [1 1 0 2] e"}, ""},
+	} {
+		withFixture(t, func(s *fixture) {
+			batches, results := make(chan client.Batch), make(chan error)
+			go func() {
+				s.ended <- tc.loop(s.client.Topic("t").Cursor("c"), s.ctx, 9, func(b client.Batch) error {
+					batches <- b
+					return <-results
+				})
+			}()
+			s.respond(inPartition(0, "a"))
+			<-batches
+			for _, res := range []any{inPartition(1, "b", "c"), inPartition(0, "d"), inPartition(2, "e"), nil} {
+				s.respond(res)
+			}
+			results <- nil
+			s.wantDone("a", &logv1.CommitResponse{})
+			for _, want := range tc.batches {
+				b := <-batches
+				require.Equal(s, want, fmt.Sprint(b.Partition, b.Partitions, " "+b.Done), name)
+				results <- map[string]error{"e": io.EOF}[b.Done]
+			}
+			if tc.committed != "" {
+				s.wantDone(tc.committed, &logv1.CommitResponse{})
+			}
+			require.Equal(s, io.EOF, <-s.ended, name)
+		})
+	}
+}
+
+func TestEachBatchOwnsTheCursorUntilItsLastCommit(t *testing.T) {
+	withFixture(t, func(s *fixture) {
+		proceed := make(chan struct{})
+		go func() {
+			s.ended <- s.client.Topic("t").Cursor("c").EachBatch(s.ctx, 9, func(client.Batch) error {
+				s.stop()
+				<-proceed
+				return nil
+			})
+		}()
+		s.respond(withDone("a"))
+		<-s.ctx.Done()
+		synctest.Wait()
+		s.wantDone("", withDone("b")) // the stream is still open
+		s.respond(nil)
+		close(proceed)
+		s.wantDone("a", &logv1.CommitResponse{})
+		require.ErrorIs(s, <-s.ended, context.Canceled)
+	})
+}
+
+func TestEachBatchReadsSingleRecordsUntilTheServerStreamsPartitions(t *testing.T) {
+	withFixture(t, func(s *fixture) {
+		var got []string
+		go func() {
+			s.ended <- s.client.Topic("t").Cursor("c").EachBatch(s.ctx, 9, func(b client.Batch) error {
+				got = append(got, fmt.Sprint(b.Partition, b.Done))
+				time.Sleep(2 * time.Minute)
+				return nil
+			})
+		}()
+		s.respond(apierr.Partitioned{Topic: "t", Partitions: 2})
+		s.wantDone("", &logv1.ConsumeResponse{Record: &logv1.Record{}, Partition: new(uint32(1)), Done: "a"})
+		s.wantDone("a", withDone("b"))
+		s.wantDone("a", &logv1.CommitResponse{})
+		require.True(s, s.respond(apierr.PermissionDenied{}).(*logv1.TopicConsumeRequest).GetExclusive())
+		require.Error(s, <-s.ended)
+		require.Equal(s, []string{"1a"}, got)
 	})
 }

@@ -109,7 +109,7 @@ func (t *Topic) openSingleWriter(ctx context.Context) (w singleWriter, err error
 func (singleWriter) serverWaits() bool { return false }
 
 // canExpire cannot know, since the header may come late. A token needs an option of Dial, though.
-func (w singleWriter) canExpire() bool { return len(w.topic.client.dialed.opts) > 0 }
+func (w singleWriter) canExpire() bool { return w.topic.client.hasOptions }
 
 // awaitSpace does not wait, since gRPC tells of its flow control only by blocking a send.
 func (singleWriter) awaitSpace(context.Context, int) error { return nil }

@@ -137,6 +137,7 @@ func commandSteps(prefix string) [][2]string {
 		{"topic list", "@stock"},
 		{"produce -topic @stock -record-key tea green", ""},
 		{"key get -topic @stock tea", "^green"},
+		{"consume -topic @stock -cursor cache", "^green"},
 		{"key delete -topic @stock tea", ""},
 		{"topic compact @stock", ""},
 		{"topic create @mail", ""},

@@ -23,12 +23,11 @@ func TestACursorEndsWhenARewindLeavesNothingToPrint(t *testing.T) {
 	_, err = topic.Produce(t.Context(), &logv1.Record{Value: []byte("a")})
 	require.NoError(t, err)
 	p := newCursorPrinter(connect, c, CursorOptions{Consumer: record.Consumer{Topic: "t", Name: "c"}})
-	p.cursor = topic.Cursor("c")
-	hasWork, err := p.findStopOffset(t.Context())
+	hasWork, err := p.prepare(t.Context())
 	require.NoError(t, err)
 	require.True(t, hasWork)
 
 	_, err = topic.Cursor("c").Rewind(t.Context(), 1)
 	require.NoError(t, err)
-	require.NoError(t, p.streamOne(t.Context(), nil))
+	require.NoError(t, p.printAndCommit(t.Context()))
 }

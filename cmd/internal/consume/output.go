@@ -26,6 +26,7 @@ type output struct {
 	size      int64      // the bytes written
 	pending   []line     // written, but not known to be delivered
 	delivered spans
+	done      string // the commit token of the last delivered line
 }
 
 // line is a record that has been written.
@@ -36,21 +37,18 @@ type line struct {
 	end       int64  // output.size after the line
 }
 
-// span is a sequence of records of one partition. It is empty if done is.
-type span struct {
-	first, last uint64
-	done        string // the commit token of the last record
-}
+// span is a sequence of records of one partition.
+type span struct{ first, last uint64 }
 
 // spans has a span for each partition with records.
 type spans map[uint32]span
 
 func (all spans) add(l line) {
-	s := all[l.partition]
-	if s.done == "" || l.offset < s.first { // a rewind leads to lower offsets
+	s, exists := all[l.partition]
+	if !exists || l.offset < s.first { // a rewind leads to lower offsets
 		s.first = l.offset
 	}
-	s.last, s.done = l.offset, l.done
+	s.last = l.offset
 	all[l.partition] = s
 }
 
@@ -80,8 +78,23 @@ func (o *output) trim() {
 	taken := o.size - int64(o.stream.Pipe().Unread)
 	for len(o.pending) > 0 && o.pending[0].end <= taken {
 		o.delivered.add(o.pending[0])
+		o.done = o.pending[0].done
 		o.pending = o.pending[1:]
 	}
+}
+
+// lastDelivered returns the token that commits all delivered lines, or "" if there is none.
+func (o *output) lastDelivered() string {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.trim()
+	return o.done
+}
+
+func (o *output) isEmpty() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.size == 0
 }
 
 // progress returns the records that are delivered, and those that wait in the pipe.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/logd-io/logd/internal/clients/cli"
 	"github.com/logd-io/logd/internal/clients/leaderconn"
@@ -114,6 +115,9 @@ func describe(ctx context.Context, leader *leaderconn.Client, name string) (part
 	})
 	return partitions, err
 }
+
+// describeTimeout bounds what a description adds to a read, which works without a leader.
+const describeTimeout = 2 * time.Second
 
 func describeSoon(ctx context.Context, leader *leaderconn.Client, name string) ([]*logv1.Topic, error) {
 	ctx, cancel := context.WithTimeout(ctx, describeTimeout)

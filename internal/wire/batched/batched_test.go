@@ -97,11 +97,11 @@ func TestRecordsAreSafeToKeepAndModify(t *testing.T) {
 func TestEachRecordOfACursorGetsAResponse(t *testing.T) {
 	var got []any
 	note := func(res *logv1.ConsumeResponse) error {
-		got = append(got, int(res.Record.Offset), res.Done, int(res.Skipped), len(res.Records))
+		got = append(got, int(res.Record.Offset), res.Done, int(res.Skipped), len(res.Records), int(res.GetPartition()))
 		return nil
 	}
 	records := []*logv1.Record{{Offset: 5}, {Offset: 6}}
 	require.ErrorContains(t, Each(&logv1.ConsumeResponse{Records: records}, note), "2 records with 0 done tokens")
-	require.NoError(t, Each(&logv1.ConsumeResponse{Records: records, DoneTokens: []string{"a", "b"}, Skipped: 3}, note))
-	require.Equal(t, []any{5, "a", 3, 0, 6, "b", 0, 0}, got)
+	require.NoError(t, Each(&logv1.ConsumeResponse{Records: records, DoneTokens: []string{"a", "b"}, Skipped: 3, Partition: new(uint32(7))}, note))
+	require.Equal(t, []any{5, "a", 3, 0, 7, 6, "b", 0, 0, 7}, got)
 }

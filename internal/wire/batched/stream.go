@@ -22,9 +22,10 @@ func Each(res *logv1.ConsumeResponse, fn func(*logv1.ConsumeResponse) error) err
 		return fmt.Errorf("the server sent %d records with %d done tokens", len(records), len(tokens))
 	}
 	res.Records, res.DoneTokens = nil, nil
+	partition := res.Partition
 	for i, rec := range records {
 		if i > 0 { // the other fields belong to the first record
-			res = new(logv1.ConsumeResponse)
+			res = &logv1.ConsumeResponse{Partition: partition}
 		}
 		res.Record = rec
 		res.Done = tokens[i]

@@ -13,8 +13,10 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -151,7 +153,7 @@ func TestCursorsReadAGrownTopicWithDeletionsInBatches(t *testing.T) {
 		return "^a,b,c,$"
 	}
 	var web, each, command, followed bytes.Buffer
-	require.LessOrEqual(t, k.byHTTP("web", count, &web), 12)
+	require.Equal(t, 1, k.byHTTP("web", count, &web))
 	k.byEach("each", count, &each)
 	require.NoError(t, k.byCommand("command", 0, &command))
 	require.NoError(t, k.byCommand("command", 0, &command))
@@ -205,7 +207,75 @@ func TestACursorStopsAtAValueWhoseTombstoneWasCut(t *testing.T) {
 	})
 }
 
-// BenchmarkCursorOnKeys compares a cursor that needs windows with one on a single partition.
+// A rolling deployment: the replicas run together, and each stops after its share of the records.
+func TestReplicasHandleEachRecordOnceAndInOrder(t *testing.T) {
+	t.Parallel()
+	const replicas, share = 3, 20
+	k := startKeyedTopic(t, 3)
+	var want string
+	for i := range replicas * share {
+		k.putAll(fmt.Sprint("t:", i%3), 1, fmt.Sprint(i))
+		want += fmt.Sprintf("0=%d\n", i)
+	}
+	// untilShare runs a loop of the Go client, which passes each record to handle.
+	untilShare := func(out io.Writer, loop func(ctx context.Context, handle func(*logv1.Record) error) error) error {
+		ctx, stop := context.WithCancel(t.Context())
+		defer stop()
+		left := share
+		err := loop(ctx, func(r *logv1.Record) error {
+			left--
+			if left == 0 {
+				stop()
+			}
+			_, err := fmt.Fprintf(out, "0=%s\n", r.GetValue())
+			return err
+		})
+		if left == 0 && errors.Is(err, context.Canceled) {
+			return nil
+		}
+		return err
+	}
+	for name, replica := range map[string]func(io.Writer) error{
+		"command": func(out io.Writer) error { return k.byCommand("command", share, out) },
+		"EachBatch": func(out io.Writer) error {
+			return untilShare(out, func(ctx context.Context, handle func(*logv1.Record) error) error {
+				return k.Cursor("batches").EachBatch(ctx, 9, func(b client.Batch) error { return handle(b.Records[0]) })
+			})
+		},
+		"Each": func(out io.Writer) error {
+			return untilShare(out, func(ctx context.Context, handle func(*logv1.Record) error) error {
+				return k.Cursor("each").Each(ctx, func(res *logv1.ConsumeResponse) error { return handle(res.GetRecord()) })
+			})
+		},
+	} {
+		var out testutil.Log
+		var all errgroup.Group
+		for range replicas {
+			all.Go(func() error { return replica(&out) })
+		}
+		require.NoError(t, all.Wait(), name)
+		require.Equal(t, want, out.String(), name)
+	}
+}
+
+// Without Follow, the command prints what the topic had at its start, although a writer keeps ahead of it.
+func TestACursorEndsAtTheEndOfItsStart(t *testing.T) {
+	t.Parallel()
+	k := startKeyedTopic(t, 3)
+	k.putAll("t:1", 2, "old")
+	k.putAll("t:2", 1, "old")
+	var out bytes.Buffer
+	require.NoError(t, Cursor(t.Context(), &cli.Connect{Address: k.proxy, Timeout: time.Minute}, CursorOptions{
+		Consumer: record.Consumer{Topic: "t", Name: "c"}, Out: &out, Warnf: t.Errorf,
+		Line: func(partition *uint32, r *logv1.Record) ([]byte, error) {
+			_, err := k.client.Topic("t:0").Key("new").Append(t.Context(), "", &logv1.Record{Value: []byte("new")})
+			return fmt.Appendf(nil, "%d:%d ", *partition, r.GetOffset()), err
+		},
+	}))
+	require.Equal(t, "1:0 1:1 2:0 ", out.String())
+}
+
+// BenchmarkCursorOnKeys compares cursors on several partitions with one on a single partition.
 func BenchmarkCursorOnKeys(b *testing.B) {
 	const keys = 10_000
 	value := strings.Repeat("v", 100)
@@ -213,7 +283,7 @@ func BenchmarkCursorOnKeys(b *testing.B) {
 		name              string
 		before, after     uint32 // partitions
 		deletionsPerWrite int
-	}{{"one partition", 1, 1, 0}, {"grown", 1, 4, 0}, {"deletions", 4, 4, 10}} {
+	}{{"one partition", 1, 1, 0}, {"twelve", 12, 12, 0}, {"grown", 1, 4, 0}, {"deletions", 4, 4, 10}} {
 		b.Run(topic.name, func(b *testing.B) {
 			k := startKeyedTopic(b, topic.before)
 			for _, partitions := range []uint32{topic.before, topic.after} {
