@@ -46,6 +46,14 @@ func testCursors(w fixture) {
 	s.get("/v1/topics/read/cursors?after=c").expect(200, `"cursors":[]`)
 	s.do("DELETE", cursor, "").expect(204)
 	s.get(cursor).expect(404)
+
+	first := s.post(cursor+"/next?wait=1m&n=2", "").expect(200, `"a"`, `"b"`).field("done")
+	s.post(cursor+"/next?wait=10ms&n=2", "").expect(200, `"records":[]`, `"standby":true`)
+	require.Equal(w, "true", s.post(cursor+"/next?wait=10ms", "", asValue).expect(204).header.Get("Logd-Standby"))
+	s.do("PUT", cursor+"?done="+first, "").expect(204)
+	s.post(cursor+"/next?wait=1m", "", asValue).expect(200, "c")
+	s.post(cursor+"/next?take_over_after=10ms", "").expect(400, "take_over_after")
+	s.post(cursor+"/next?wait=20s&take_over_after=1s", "", asValue).expect(200, "c")
 }
 
 func testQueues(w fixture) {
