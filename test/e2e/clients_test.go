@@ -109,7 +109,7 @@ func TestSystemPythonHello(t *testing.T) {
 	w := start(t)
 	dir := t.TempDir()
 	out, errs, err := w.runTool("protoc", "-I", "../../pkg/api", "--python_out="+dir, "--grpc_python_out="+dir,
-		"--plugin=protoc-gen-grpc_python="+plugin, "log/v1/log.proto")
+		"--plugin=protoc-gen-grpc_python="+plugin, "log/v1/log.proto", "log/v1/topics.proto", "log/v1/consumers.proto")
 	require.NoError(t, err, "%s%s", out, errs)
 	program, err := os.ReadFile("../../examples/hello/hello.py")
 	require.NoError(t, err)
@@ -127,6 +127,13 @@ func TestSystemPythonHello(t *testing.T) {
 	require.NoError(t, hello.Start())
 	line, err := bufio.NewReader(stdout).ReadString('\n')
 	require.Equal(t, "0 b'hello'\n", line, "%v", err)
+	w.until("the program commits", func() error {
+		listed, err := logv1.NewTopicsClient(w.naive()).ListCursors(w.ctx, &logv1.ListConsumersRequest{Topic: "greetings"})
+		if err != nil || listed.GetCursors()[0].GetNext() == 1 {
+			return err
+		}
+		return fmt.Errorf("the cursors are %v", listed)
+	})
 	cancel()
 	require.Error(t, hello.Wait(), stderr.String())
 }
