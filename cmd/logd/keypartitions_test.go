@@ -19,7 +19,7 @@ func TestKeyCommandsCoverAllPartitions(t *testing.T) {
 			require.Equal(t, list, s.ok("key list -topic t"))
 			require.JSONEq(t, `{"key":{"text":"ann"},"offset":0,"partition":1}`, s.ok("key list -format json -prefix a -topic t"))
 			s.exitsWith(4, "key get -topic t nobody")
-			require.Contains(t, s.exitsWith(1, "key history -topic t ann").stderr, "t:0")
+			require.Equal(t, "2:0\told\n1:0\tnew\n", s.ok("key history -offsets -from 1h -topic t ann"))
 		}
 	}
 	check("ann\nbob\neve\n")

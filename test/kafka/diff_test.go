@@ -44,7 +44,6 @@ func TestDifferential(t *testing.T) {
 				Rand: rand.New(rand.NewPCG(uint64(first+i), 0)), t: t, seed: first + i, prefix: fmt.Sprintf("diff-%08x-", rand.Uint32()),
 				kafka: newDiffSide(t, broker), logd: newDiffSide(t, proxies...), native: c.log, accepted: accepted,
 				sent: make(map[int16]bool), topics: make(map[string][]diffPartition), rebalances: make(map[string]*diffRebalance),
-				wasCompacted: make(map[string]bool),
 			}
 			d.run(calls)
 		})
@@ -79,10 +78,9 @@ type differ struct {
 	sent     map[int16]bool
 	accepted map[string]int // by pattern
 
-	topics       map[string][]diffPartition
-	wasCompacted map[string]bool           // by topic
-	firstTime    int64                     // of the records
-	rebalances   map[string]*diffRebalance // by group
+	topics     map[string][]diffPartition
+	firstTime  int64                     // of the records
+	rebalances map[string]*diffRebalance // by group
 }
 
 func (d *differ) run(calls int) {

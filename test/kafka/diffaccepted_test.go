@@ -92,8 +92,6 @@ var diffAccepted = []diffRule{
 		`^Produce .*\(repeat after an abort\) \S+/(ErrorCode kafka=0 logd=45$|BaseOffset |LogAppendTime )`),
 	accept("a creation shows values as a description does, whereas Kafka repeats their spelling",
 		`^CreateTopics .*/Value kafka="(FALSE|delete, compact| 3000000000000 |\+2000000000|\.50)" `, `^CreateTopics .*/Value kafka="1" logd="1.0"$`),
-	accept("a topic that is no longer compacted keeps the history of its keys, which a growth would split",
-		`\(formerly compacted\) \S+ kafka=0 logd=44$`),
 	accept("each side counts its own epochs, and has its own intervals between heartbeats",
 		`^ConsumerGroup.*(Epoch|IntervalMillis) kafka=[1-9]\d* logd=[1-9]\d*$`),
 	accept("each heartbeat returns the assignment, since the proxy may have repeated it; descriptions compare the content",
@@ -143,7 +141,7 @@ func (d *differ) rareDifferences() {
 	d.withTopic("uncompacted", 1, []string{"cleanup.policy=compact"}, func(topic string) {
 		d.configure(topic, "cleanup.policy=delete")
 		grown := []kmsg.CreatePartitionsRequestTopic{{Topic: topic, Count: 2}}
-		d.call(&kmsg.CreatePartitionsRequest{Version: 3, TimeoutMillis: diffTimeout, ValidateOnly: true, Topics: grown}, "formerly compacted")
+		d.call(&kmsg.CreatePartitionsRequest{Version: 3, TimeoutMillis: diffTimeout, ValidateOnly: true, Topics: grown})
 	})
 }
 

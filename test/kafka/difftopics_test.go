@@ -49,10 +49,6 @@ func (s *diffSide) setting(topic, name string) string {
 	return *shown[0].Value
 }
 
-func (d *differ) isCompacted(topic string) bool {
-	return strings.Contains(d.kafka.setting(topic, "cleanup.policy"), "compact")
-}
-
 // settle waits until Kafka's broker has applied what its controller has confirmed, and then compares the topics.
 // The broker applies changes in order, but shows each one before it is complete. So this awaits two further ones.
 func (d *differ) settle() {
@@ -69,10 +65,8 @@ func (d *differ) settle() {
 		name := *topic.Topic
 		if topic.ErrorCode != 0 {
 			delete(d.topics, name)
-			delete(d.wasCompacted, name)
 			continue
 		}
-		d.wasCompacted[name] = d.wasCompacted[name] || d.isCompacted(name)
 		d.topics[name] = append(d.topics[name], make([]diffPartition, len(topic.Partitions)-len(d.topics[name]))...)
 	}
 }
@@ -200,19 +194,14 @@ func (d *differ) createTopics() {
 
 func (d *differ) createPartitions() {
 	req := &kmsg.CreatePartitionsRequest{Version: d.version(kmsg.CreatePartitions), TimeoutMillis: diffTimeout, ValidateOnly: d.oneIn(4)}
-	var notes []string
 	for range oneOf(d, 1, 1, 2) {
 		topic := kmsg.CreatePartitionsRequestTopic{Topic: d.topic(), Count: d.Int32N(5)}
 		if d.oneIn(4) {
 			topic.Assignment = []kmsg.CreatePartitionsRequestTopicAssignment{{Replicas: []int32{mostly[int32](d, 1, 2)}}}
 		}
-		if d.wasCompacted[topic.Topic] && !d.isCompacted(topic.Topic) {
-			req.ValidateOnly = true
-			notes = []string{"formerly compacted"}
-		}
 		req.Topics = append(req.Topics, topic)
 	}
-	d.call(req, notes...)
+	d.call(req)
 	d.settle()
 }
 

@@ -102,7 +102,7 @@ func (p *Policy) ApplyBlock(ctx context.Context, d config.Topic, agreed record.T
 	growthErr := p.grow(ctx, d, agreed)
 	rest := d
 	if growthErr != nil && cmp.Or(agreed.Keys, topicConfig(d).Keys) == record.KeysHistory {
-		// With history, no retry could succeed.
+		// Before format 6, no retry could succeed with history.
 		rest.Keys = ""
 		agreed.Keys = record.NoKeys
 	}
