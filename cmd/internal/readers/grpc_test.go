@@ -178,11 +178,11 @@ func lookUpKey(c *client.Client, q *query) (cell, error) {
 func historyWith(opt client.HistoryOptions) call {
 	return func(c *client.Client, q *query) (cell, error) {
 		var all results
-		for r, err := range c.Topic(q.topicName).Key(subjectKey).HistoryWith(q.ctx, opt) {
+		for found, err := range c.Topic(q.topicName).Key(subjectKey).FindHistory(q.ctx, opt) {
 			if err != nil {
 				return "", err
 			}
-			all = append(all, result{Record: r})
+			all = append(all, result{found.Partition, found.GetRecord()})
 		}
 		if opt.NewestFirst {
 			slices.Reverse(all)
