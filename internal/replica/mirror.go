@@ -119,6 +119,9 @@ func (r *Replica) Copy(ctx context.Context, source string, batches []entry.Copie
 	return nil
 }
 
+// IsPassive reports whether this is the private node from which logd topic restore mirrors a topic.
+func (r *Replica) IsPassive() bool { return r.cfg.IsPassive }
+
 // checkAgainstReserve refuses a large record above the limit that the reserve sets for Kafka's producers. A follower whose
 // disk fills could not store it, and so would never reach the later entries that free space.
 func checkAgainstReserve(batches []entry.CopiedBatch, limit int) error {

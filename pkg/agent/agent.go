@@ -71,6 +71,7 @@ type Deps struct {
 	// This field is not part of the stable API.
 	FirstFormat int
 	// IsPassive makes the node expire nothing and add no periodic jobs, for the private node of logd topic restore.
+	// An erasure there also takes the dead letters that may be copies of its records.
 	//
 	// This field is not part of the stable API.
 	IsPassive bool

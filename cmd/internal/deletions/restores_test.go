@@ -89,8 +89,7 @@ func (w *world) restore(r restore) {
 
 func (s *savedTopic) isErased(r *item) bool { return s.erasedRecords[r.identity()] }
 
-// erasureList returns the file for -erasures. It names each dead letter too, which is the remedy where an erasure cannot tell
-// whether a letter is a copy.
+// erasureList returns the file for -erasures. It names each erased dead letter too.
 func (s *savedTopic) erasureList() string {
 	var list strings.Builder
 	for _, key := range s.erasedKeys {
@@ -212,7 +211,8 @@ func (w *world) noteRestore(r *restore) {
 	for _, key := range r.erasedKeys {
 		w.noteErasure(first, func(x *item) bool { return x.key == key })
 	}
-	w.noteErasure(first, r.isErased)
+	doubtful := w.doubtfulLetters(r, seen)
+	w.noteErasure(first, func(x *item) bool { return r.isErased(x) || doubtful[x.original()] })
 	for _, t := range w.withLetters(r.target()) {
 		t.forcedTo = 0 // the cluster gets the placeholders of erasures, but not their requests for a compaction
 		if r.erasureList() == "" {
@@ -222,6 +222,31 @@ func (w *world) noteRestore(r *restore) {
 			x.allow(t.mayCompact(x, view{TopicConfig: t.config})...)
 		}
 	}
+}
+
+// doubtfulLetters follows: "If the backup lacks the record, that includes the letters with its offset that may stem from an
+// earlier topic". It returns the originals of those that the restore has erased.
+func (w *world) doubtfulLetters(r *restore, seen map[string]*seenTopic) map[*item]bool {
+	originals := map[*item]bool{}
+	for _, t := range w.withLetters(r.target()) {
+		letters := w.topics[t.name+record.DeadSuffix]
+		if letters == nil {
+			continue
+		}
+		for _, x := range letters.readable() {
+			if x.letter == nil || x.isErased || x.letter.original.offset >= t.next() {
+				continue
+			}
+			named := t.records[x.letter.original.offset]
+			isIntact := named.isReadable() && !named.isErased && !named.isTombstone
+			goesEarlier := named.letter != nil // with its own record, before the line for it
+			got := seen[letters.name].records[x.offset]
+			if r.isErased(named) && (!isIntact || goesEarlier) && client.IsErased(got) {
+				originals[x.original()] = true
+			}
+		}
+	}
+	return originals
 }
 
 // noteReturn changes a saved partition by "What a backup keeps" in docs/reference/operations.md.

@@ -214,10 +214,9 @@ func (j *job) selections(imported *description) (all []selection, _ error) {
 			ranges[row] = append(ranges[row], offsets.Range{First: r.First, Next: min(r.Next, end)})
 		}
 	}
-	// Dead letters go first. The erasure of their originals fails at a letter of which it cannot tell whether it is a copy,
-	// and the remedy is a line for that letter.
+	// Dead letters go last. If a record is gone, only its dead letter leads the erasure to its redriven copies.
 	byDepth := func(a, b string) int {
-		return cmp.Or(strings.Count(b, record.DeadSuffix)-strings.Count(a, record.DeadSuffix), strings.Compare(a, b))
+		return cmp.Or(strings.Count(a, record.DeadSuffix)-strings.Count(b, record.DeadSuffix), strings.Compare(a, b))
 	}
 	for _, row := range slices.SortedFunc(maps.Keys(ranges), byDepth) {
 		if set := offsets.Join(ranges[row]); len(set) > 0 {

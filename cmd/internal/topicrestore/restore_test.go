@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -68,6 +69,41 @@ func TestRefusalsChangeNothing(t *testing.T) {
 	for _, name := range []string{"vault-2", "unused"} {
 		s.mustRestore(file, Options{As: name})
 		require.Equal(t, s.contents("orders").Records["orders:1"], s.contents(name).Records[name+":1"])
+	}
+}
+
+// U2
+func TestAnErasureTakesTheDeadLettersThatMayBeCopies(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, 1, nil)
+	s.produce("orders", "earlier", "unrelated")
+	s.giveUp("orders")
+	s.giveUp("orders")
+	s.delete("orders")
+	s.create("orders", client.TopicSettings{})
+	s.produce("orders", "ann")
+	s.giveUp("orders")
+	// Released clients redrive a dead letter by appending it again.
+	redriven, err := s.proxy.Topic("orders.dead").Read(s.ctx, 2)
+	require.NoError(t, err)
+	redriven.Offset = 0
+	redriven.Headers = []*logv1.Header{{Key: record.HeaderOnlyQueue, Value: []byte("orders/work")}}
+	_, err = s.proxy.Topic("orders").Produce(s.ctx, redriven)
+	require.NoError(t, err)
+	s.produce("orders", "bob")
+	_, err = s.proxy.Topic("orders").Trim(s.ctx, 1)
+	require.NoError(t, err)
+	file := s.backup()
+
+	for name, list := range map[string]string{
+		"by-record": `{"offsets":0}`,
+		"by-both":   `{"offsets":0}` + "\n" + `{"topic":"orders.dead","offsets":2}`,
+	} {
+		s.mustRestore(file, Options{As: name, Erasures: erasures(t, list)})
+		restored := fmt.Sprint(s.contents(name).Records)
+		for value, isKept := range map[string]bool{"of ann": false, "of earlier": false, "of unrelated": true, "of bob": true} {
+			require.Equal(t, isKept, strings.Contains(restored, value), "%s in %s: %s", value, name, restored)
+		}
 	}
 }
 

@@ -33,6 +33,8 @@ type Selection struct {
 	Offsets offsets.Set
 	Key     []byte
 	All     bool
+	// TakesDoubtful also selects the dead letters that name one of the Offsets, but may stem from an earlier topic of the same name.
+	TakesDoubtful bool
 }
 
 // Partition names a partition as the catalog does, and as the caller does.

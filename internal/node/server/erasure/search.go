@@ -161,7 +161,7 @@ func (p *partitionPlan) matches(level int, r stored) bool {
 	lacksOriginal := level == 1 && r.isLetterOf(p.selection.Offsets) && !r.isLetterOf(o.read)
 	if !isEqual && lacksOriginal {
 		isForeign := r.offset >= o.lowestDead && r.isLetterOf(offsets.Set{{First: uint64(p.own.CompleteFrom), Next: math.MaxUint64}})
-		if r.offset >= uint64(p.own.First) {
+		if r.offset >= uint64(p.own.First) || p.selection.TakesDoubtful && !isForeign {
 			o.digests[d] = false
 			isEqual = true
 		} else if !isForeign {

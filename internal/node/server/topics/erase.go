@@ -37,6 +37,7 @@ type Eraser interface {
 	Erase(ctx context.Context, topic string, erase manifest.Erase) (purge uint64, _ error)
 	SubmitTombstone(ctx context.Context, topic string, id uint64, key []byte) (*replica.PendingBatch, error)
 	Unpurged(ctx context.Context, purge uint64) (map[string]string, error)
+	IsPassive() bool
 }
 
 // Erase replaces the selected records and their copies by placeholders, and starts a purge.
@@ -118,6 +119,8 @@ func (s *Service) find(ctx context.Context, req *logv1.EraseRequest) (c *erasing
 	if err != nil {
 		return nil, nil, err
 	}
+	// The private node of a restore has no operator who could read such letters, and the backup keeps them.
+	selection.TakesDoubtful = s.Replica.IsPassive()
 	plan, err := erasure.Find(ctx, c, s.Catalog, selection)
 	return c, plan, err
 }
