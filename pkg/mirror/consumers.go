@@ -51,7 +51,7 @@ func (s *session) changesOf(due *comparison) (all []entry.CopiedConsumer, _ erro
 // lacksLetters reports whether the dead-letter topic of a topic is stopped.
 func (c *comparison) lacksLetters(topic string) bool {
 	dead := c.find(topic + record.DeadSuffix)
-	return dead != nil && dead.problem != ""
+	return dead != nil && (dead.problem != "" || dead.state == Waiting)
 }
 
 // setConsumers sets or removes consumers in the target, and returns its first refusal.

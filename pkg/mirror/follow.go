@@ -224,6 +224,8 @@ func (s *session) write(ctx context.Context, resp *nodev1.ReadResponse, more inb
 				b = p.binding()
 			case p != nil && p.target.GetWritten(): // a restored source may use the id of the old copy again
 				return errReplan
+			case s.current.isHeld(t.GetName()): // a new partition must wait with the others (R12)
+				return errReplan
 			case apiconf.FromNode(t).Keys == record.KeysNewest:
 				// A restore may have brought it with null values that are no tombstones. Only a description says where they end.
 				return errReplan

@@ -45,7 +45,6 @@ func (s *session) stopOversized(c *comparison) {
 		if r, ok := s.oversized[p.source.GetId()]; ok && p.isFlowing() {
 			p.stopOversized(r.offset, r.size)
 		}
-		c.stopWithFirstPartition(p)
 	}
 }
 
@@ -53,13 +52,16 @@ func (p *pair) stopOversized(offset uint64, size int) {
 	p.stop(Refused, "the target refuses the %d bytes at offset %d: raise log.reserve there to eight times that size", size, offset)
 }
 
-// reported returns p as a status shows it. The target's leader remembers a refusal too, for the commands and for the time
-// in which the mirror offers the record again.
-func (p *pair) reported() *pair {
-	if !p.isFlowing() || p.target.GetRefusedBytes() == 0 {
-		return p
+// reported returns copies of the pairs, as a status shows them. The target's leader remembers a refusal too, for the commands
+// and for the time in which the mirror offers the record again.
+func (c *comparison) reported() []*pair {
+	pairs := make([]*pair, len(c.pairs))
+	for i, p := range c.pairs {
+		pairs[i] = new(*p)
+		if p.isFlowing() && p.target.GetRefusedBytes() != 0 {
+			pairs[i].stopOversized(p.target.GetRefusedOffset(), int(p.target.GetRefusedBytes()))
+		}
 	}
-	stopped := *p
-	stopped.stopOversized(p.target.GetRefusedOffset(), int(p.target.GetRefusedBytes()))
-	return &stopped
+	holdPartitions(pairs)
+	return pairs
 }

@@ -22,6 +22,7 @@ type State string
 const (
 	New       State = "new"      // the target has no copy yet
 	Copying   State = "copying"  // also while the source does not respond
+	Waiting   State = "waiting"  // another partition of the topic is stopped
 	Deleted   State = "deleted"  // in the source; the copy stays
 	Promoted  State = "promoted" // after a failover to the target
 	Gap       State = "gap"

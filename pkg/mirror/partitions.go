@@ -1,6 +1,9 @@
 package mirror
 
 import (
+	"iter"
+	"slices"
+
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/kafkaconf"
 	"github.com/logd-io/logd/internal/wire/apiconf"
@@ -19,6 +22,50 @@ func (c *comparison) stopWithFirstPartition(p *pair) {
 	}
 	if first := c.find(base); first != nil && (first.state == Foreign || first.state == Recreated || first.state == Refused) {
 		p.stop(first.state, "it is a partition of %q, which is stopped", base)
+	}
+}
+
+// holdPartitions makes the partitions of a topic wait while one of them is stopped. If they went on, its records would
+// later arrive behind newer ones (R12).
+func holdPartitions(pairs []*pair) {
+	isStopped := map[string]bool{} // by the topic's bare name
+	for _, p := range pairs {
+		if p.problem != "" {
+			isStopped[record.BaseTopic(p.name)] = true
+		}
+	}
+	for _, p := range pairs {
+		if p.state == Copying && isStopped[record.BaseTopic(p.name)] {
+			p.state = Waiting
+		}
+	}
+}
+
+// isHeld reports whether a partition belongs to a topic that the mirror knows, and does not read.
+func (c *comparison) isHeld(name string) bool {
+	first := c.find(record.BaseTopic(name))
+	return first != nil && first.name != name && !first.isFlowing()
+}
+
+// byWholeConsumer sorts changes, and yields those for all partitions of one cursor or queue at a time.
+func byWholeConsumer(changes []entry.CopiedConsumer) iter.Seq[[]entry.CopiedConsumer] {
+	order := func(a, b entry.CopiedConsumer) int {
+		a.Topic = record.BaseTopic(a.Topic)
+		b.Topic = record.BaseTopic(b.Topic)
+		return a.Compare(b.Consumer)
+	}
+	slices.SortFunc(changes, order)
+	return func(yield func([]entry.CopiedConsumer) bool) {
+		first := 0
+		for end := 1; end <= len(changes); end++ {
+			if end < len(changes) && order(changes[first], changes[end]) == 0 {
+				continue
+			}
+			if !yield(changes[first:end]) {
+				return
+			}
+			first = end
+		}
 	}
 }
 

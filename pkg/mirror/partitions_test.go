@@ -89,12 +89,15 @@ func TestACopyThatCannotGrowYetFollowsItsSettings(t *testing.T) {
 	a.grow("orders", 2)
 	must(logv1.NewTopicsClient(a.Conn()).SetTopic(ctx, &logv1.SetTopicRequest{Topic: "orders", RetainSeconds: new(uint64(3600))}))
 	a.produce("orders:1", 1)
-	require.Equal(t, Refused, topicOf(mirrorOnce(a, b), "orders:1").State)
+	a.produce("orders:0", 1)
+	status := mirrorOnce(a, b)
+	require.Equal(t, Refused, topicOf(status, "orders:1").State)
+	require.Equal(t, Waiting, topicOf(status, "orders").State)
 	require.Equal(t, record.TopicConfig{RetainAge: time.Hour}, apiconf.FromNode(b.copyOf("orders")))
 
 	must(logv1.NewTopicsClient(b.Conn()).DeleteTopic(ctx, &logv1.DeleteTopicRequest{Topic: "other"}))
 	require.Empty(t, mirrorOnce(a, b).Problems)
-	require.NoError(t, checkEqual(a, b, "orders:1"))
+	require.Equal(t, a.order("orders"), b.order("orders"))
 }
 
 // kafkaClient returns a client that sends all its records as one batch, at Flush.

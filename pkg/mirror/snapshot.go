@@ -107,8 +107,8 @@ func (s *session) writeSnapshot(ctx context.Context, due *comparison, w *snapsho
 	if err != nil {
 		return err
 	}
-	for _, k := range cursorsAndRemovals {
-		if err := w.add(ctx, k, len(k.Topic)+len(k.Name)+len(k.Committed.Metadata)); err != nil {
+	for partitions := range byWholeConsumer(cursorsAndRemovals) {
+		if err := w.addTogether(ctx, partitions); err != nil {
 			return err
 		}
 	}
@@ -156,6 +156,27 @@ type snapshotWriter struct {
 	overtaken   string // the refusal that has ended the snapshot
 }
 
+// addTogether puts the partitions of a cursor into one entry. After a promotion between two entries, the cursor would repeat a
+// key's old value in one partition, but not its new value in another (R13). Only the metadata of a Kafka group can exceed an entry.
+func (w *snapshotWriter) addTogether(ctx context.Context, partitions []entry.CopiedConsumer) error {
+	if len(w.change.Consumers)+len(partitions) > entry.MaxCopiedConsumers {
+		if err := w.flush(ctx); err != nil {
+			return err
+		}
+	}
+	for _, k := range partitions {
+		w.change.Consumers = append(w.change.Consumers, k)
+		w.size += len(k.Topic) + len(k.Name) + len(k.Committed.Metadata)
+		if w.size < copyBytes {
+			continue
+		}
+		if err := w.flush(ctx); err != nil {
+			return err
+		}
+	}
+	return w.flushIfFull(ctx)
+}
+
 func (w *snapshotWriter) add(ctx context.Context, k entry.CopiedConsumer, size int) error {
 	all := w.change.Consumers
 	if n := len(all); n > 0 && all[n-1].Consumer == k.Consumer && !all[n-1].Remove {
@@ -165,6 +186,10 @@ func (w *snapshotWriter) add(ctx context.Context, k entry.CopiedConsumer, size i
 	}
 	w.size += size
 	w.pages += len(k.Pages)
+	return w.flushIfFull(ctx)
+}
+
+func (w *snapshotWriter) flushIfFull(ctx context.Context) error {
 	if w.size < cmp.Or(w.target.pageBytes, maxChangeBytes) && w.pages < entry.MaxCopiedPages && len(w.change.Consumers) < entry.MaxCopiedConsumers {
 		return nil
 	}

@@ -120,8 +120,7 @@ func (c *comparison) status() Status {
 	if stateOf(c.link) == entry.Promote {
 		s.State = string(Promoted)
 	}
-	for _, p := range c.pairs {
-		p = p.reported()
+	for _, p := range c.reported() {
 		seen := p.source.GetNext()
 		if c.source == nil {
 			seen = p.target.GetOrigin().GetSeen()

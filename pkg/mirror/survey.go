@@ -71,6 +71,7 @@ func (s *session) survey(ctx context.Context) error {
 	if err := s.bind(ctx, c); err != nil {
 		return err
 	}
+	holdPartitions(c.pairs) // after the bindings, since a waiting copy still needs its source's settings
 	s.current = c
 	if err := s.followFloors(ctx); err != nil {
 		return err

@@ -220,7 +220,7 @@ func (j *job) judgeCopies(copies []mirror.TopicStatus, ends map[string]uint64) (
 			} else if t.LacksErasures {
 				delay = fmt.Sprintf("the mirror has yet to erase in topic %s; check that it runs", t.Name)
 			}
-		case mirror.Deleted, mirror.Gap, mirror.Outdated, mirror.Refused:
+		case mirror.Deleted, mirror.Waiting, mirror.Gap, mirror.Outdated, mirror.Refused:
 		}
 		hasCopy = hasCopy || t.LastCopied != nil
 	}

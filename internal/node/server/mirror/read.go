@@ -135,14 +135,15 @@ func (r *mirrorStream) open(page *nodev1.ReadRequest) error {
 	return nil
 }
 
-// rewind moves the start of the stream back to a record. If that is deleted and t may have a gap, it moves it to t's floor.
+// rewind moves the start of the stream back to a record. If that is deleted and t may have a gap, it moves it to t's
+// oldest record.
 func (r *mirrorStream) rewind(t catalog.Topic, offset record.Offset) error {
 	if offset >= t.Next {
 		return nil
 	}
 	position, _, err := r.s.Catalog.Records.Locate(t, offset)
 	if errors.As(err, new(*commitlog.OutOfRangeError)) && r.wanted[t.ID].gaps != nodev1.GapRule_GAP_RULE_UNSPECIFIED {
-		position = t.Floor
+		position = t.WithPins().Floor // a later fill would bring the pinned records behind newer ones (R12)
 		err = nil
 	}
 	r.position = min(r.position, position)

@@ -44,6 +44,7 @@ type Machine struct {
 
 	rowsChanged int // by the current entry; see rowBudget
 	written     entryKeys
+	isCopyCut   bool // the current entry has had a copied batch that was refused; from format 6 on
 }
 
 // New returns the machine before the first entry.
@@ -184,6 +185,7 @@ func (m *Machine) applyBatches(index uint64, data []byte, result *Result) error 
 	})
 	// No checkpoint has these writes. If they outlived the entry, a restored node would judge conditions differently (I2).
 	m.written = entryKeys{}
+	m.isCopyCut = false
 	return cmp.Or(err, failed)
 }
 

@@ -113,6 +113,10 @@ func (m *Machine) decideCopy(b *entry.Batch, index uint64, result *Result) Outco
 		o.Verdict = NotFound
 	case p.Expected < t.Next && t.Next-p.Expected >= record.Offset(p.Count):
 		o.Verdict = Duplicate
+	case m.isCopyCut:
+		// The refused batch would later arrive behind this newer one, and the target would have no prefix of its source.
+		o.Verdict = Conflict
+		o.Offset = t.Next
 	case p.Expected != t.Next, isBelowFloor && !t.Pins.IsFilling, !t.HasKeys() && (isCompacted || record.TombstoneEnd(p.Records) > 0):
 		// A copy must have the source's offsets. It takes holes and tombstones only where its readers expect them.
 		o.Verdict = Conflict
@@ -129,6 +133,9 @@ func (m *Machine) decideCopy(b *entry.Batch, index uint64, result *Result) Outco
 		m.copyDone(link, b, result)
 		s.copyTick(b, result)
 		m.copyGap(s.byID.Get(t.ID))
+	}
+	if o.Verdict != Accepted && o.Verdict != Duplicate && s.Format >= entry.Format6 {
+		m.isCopyCut = true
 	}
 	return result.wholeOutcome(b, o.Verdict, o)
 }

@@ -68,6 +68,30 @@ func writeEntry(topic string) []byte {
 	return entry.AppendParts(entry.BeginData(nil, 1), &entry.Batch{Count: 1, Parts: []record.Part{{Topic: topic, Count: 1, Records: []byte{0}}}})
 }
 
+// A second mirror may have cut the source's batches differently. Format 5 keeps its released rule.
+func TestNoCopiedBatchPassesARefusedOne(t *testing.T) {
+	for format, want := range map[int]machine.Verdict{entry.Format5: machine.Accepted, entry.Format6: machine.Conflict} {
+		m := newTarget(t)
+		m.requireVerdict(machine.Accepted, entry.SetFormat(format, entry.Limits{Max: 9}))
+		m.requireVerdict(machine.Accepted, linkEntry(entry.Follow, sourceUUID, "t"))
+		config := record.TopicConfig{Partitions: 2}
+		m.requireVerdict(machine.Accepted, bindEntry(entry.Binding{Name: "t", SourceID: 7, Config: config}, entry.Binding{Name: "t:1", SourceID: 8, Config: config}))
+		m.requireVerdict(machine.Accepted, m.copyEntry(sourceUUID, 7, 0, 1))
+		copyBoth := func(count uint32) []byte {
+			data, err := entry.Copy(sourceUUID, []entry.CopiedBatch{
+				{Topic: "t", SourceID: 7, Batch: record.Batch{Count: count, Records: make([]byte, count)}},
+				{Topic: "t:1", SourceID: 8, Batch: record.Batch{Count: 1, Records: []byte{0}}},
+			})
+			require.NoError(t, err)
+			return data
+		}
+		m.requireVerdict(want, copyBoth(2))
+		if want == machine.Conflict {
+			m.requireVerdict(machine.Accepted, copyBoth(1)) // a duplicate is no refusal
+		}
+	}
+}
+
 func TestOnlyTheOriginWritesACopyUntilThePromotion(t *testing.T) {
 	m := newTarget(t)
 	m.requireVerdict(machine.Accepted, writeEntry("taken"))

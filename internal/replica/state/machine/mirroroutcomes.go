@@ -33,6 +33,9 @@ func (m *Machine) copyOutcome(b *entry.Batch, result *Result) Verdict {
 	if l.State != entry.Follow {
 		return NotFollowing
 	}
+	if m.isCopyCut { // the copies may lack a record of this transaction
+		return Conflict
+	}
 	o, _ := entry.DecodeOutcome(b.Call.Outcome) // TransactionCall.Check has accepted it
 	partitions := slices.DeleteFunc(s.transactions.ranges.partitionsOf(o.Transaction), func(id uint64) bool {
 		t := s.byID.Get(id)
