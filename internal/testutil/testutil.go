@@ -16,7 +16,7 @@ import (
 // VerifyMain runs the tests of a package and fails if a goroutine outlives them.
 //
 //	func TestMain(m *testing.M) { testutil.VerifyMain(m) }
-func VerifyMain(m *testing.M) { goleak.VerifyTestMain(m, ignoredGoroutines()...) }
+func VerifyMain(m goleak.TestingM) { goleak.VerifyTestMain(m, ignoredGoroutines()...) }
 
 // VerifyClusterMain is VerifyMain for tests whose gossip may still suspect a member at their end.
 // Memberlist does not wait for the timer of a suspicion, which ends by itself.

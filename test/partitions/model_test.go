@@ -19,6 +19,14 @@ type histories map[string][]string
 
 func (h histories) add(r write) { h[r.key] = append(h[r.key], r.value) }
 
+func historiesOf(writes []write) histories {
+	h := histories{}
+	for _, r := range writes {
+		h.add(r)
+	}
+	return h
+}
+
 // model is what a topic without partitions and without compaction would hold.
 type model struct {
 	written   histories

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/gobuild"
 )
 
 var (
@@ -15,7 +16,15 @@ var (
 	seeds     = flag.Uint64("seeds", 2, "how many seeds TestManySeeds runs")
 )
 
-func TestMain(m *testing.M) { testutil.VerifyMain(m) }
+// programs is the directory of the built logd.
+var programs string
+
+func TestMain(m *testing.M) {
+	testutil.VerifyMain(gobuild.Suite{M: m, Build: func(bin string) error {
+		programs = bin
+		return gobuild.Run(gobuild.Command("../..", bin, "./cmd/logd"))
+	}})
+}
 
 func TestOneShortSeed(t *testing.T) {
 	t.Parallel()

@@ -16,13 +16,13 @@ import (
 // source waits for a follower's next records. It may return none.
 type source func() ([]write, error)
 
-// followers start before the first write, and must get every record once.
+// followers start before the first write, and must get every record once. All readers must have the order of the first.
 var followers = []struct {
 	name string
 	open func(*world, context.Context, *twin) source
 }{
-	{"a naive stream", (*world).naiveStream},
 	{"a stream that resumes", (*world).resumingStream},
+	{"a naive stream", (*world).naiveStream},
 	{"a tail", func(w *world, ctx context.Context, tw *twin) source { return w.tail(ctx, tw, 0) }},
 	{"a tail that resumes", func(w *world, ctx context.Context, tw *twin) source { return w.tail(ctx, tw, 11) }},
 	{"a cursor", (*world).cursor},
@@ -47,7 +47,7 @@ type follower struct {
 	name string
 	next source
 	stop context.CancelFunc // makes next fail
-	got  histories
+	got  []write
 }
 
 // catchUp reads until the follower has what is expected.
@@ -55,7 +55,7 @@ func (f *follower) catchUp(want expectation) error {
 	timer := time.AfterFunc(patience, f.stop)
 	defer timer.Stop()
 	for {
-		mismatches := want.mismatches(f.got)
+		mismatches := want.mismatches(historiesOf(f.got))
 		if len(mismatches) == 0 {
 			return nil
 		}
@@ -63,9 +63,7 @@ func (f *follower) catchUp(want expectation) error {
 		if err != nil {
 			return errors.Join(err, errors.New(strings.Join(mismatches, "\n")))
 		}
-		for _, r := range writes {
-			f.got.add(r)
-		}
+		f.got = append(f.got, writes...)
 	}
 }
 
@@ -73,17 +71,16 @@ func (f *follower) catchUp(want expectation) error {
 func (w *world) check() {
 	w.endTransaction()
 	w.logf("check")
+	w.checkFollowers()
 	for _, tw := range w.twins {
 		want := w.model.expect(tw, false)
 		for _, reader := range rereaders {
-			got := histories{}
-			for _, r := range reader.read(w, tw) {
-				got.add(r)
-			}
-			require.Empty(w.t, want.mismatches(got), "%s of %s", reader.name, tw.name)
+			got := reader.read(w, tw)
+			require.Empty(w.t, want.mismatches(historiesOf(got)), "%s of %s", reader.name, tw.name)
+			w.requireOrder(tw, got, reader.name)
 		}
+		w.checkRivalries(tw)
 	}
-	w.checkFollowers()
 	w.readVersions()
 }
 
@@ -92,15 +89,33 @@ func (w *world) checkFollowers() {
 		want := w.model.expect(tw, true)
 		for _, f := range tw.followers {
 			require.NoError(w.t, f.catchUp(want), "%s of %s", f.name, tw.name)
+			w.requireOrder(tw, f.got, f.name)
 		}
 	}
 }
 
-func writesOf(resp *logv1.ConsumeResponse) []write {
-	if resp.GetRecord() == nil {
-		return nil
+// requireOrder compares a reader's values with those of a stream of all partitions, which has caught up. Tombstones look alike, so
+// only the model checks their places.
+func (w *world) requireOrder(tw *twin, got []write, reader string) {
+	stream := tw.followers[0].got
+	for _, r := range got {
+		if r.value == tombstone {
+			continue
+		}
+		i := slices.Index(stream, r)
+		require.GreaterOrEqual(w.t, i, 0, "%s of %s has %v out of order:\n%v\n%v", reader, tw.name, r, got, tw.followers[0].got)
+		stream = stream[i+1:]
 	}
-	return []write{writeOf(resp.GetRecord())}
+}
+
+func writesOf(resp *logv1.ConsumeResponse) (writes []write) {
+	if resp.GetRecord() != nil {
+		return []write{writeOf(resp.GetRecord())}
+	}
+	for _, r := range resp.GetRecords() {
+		writes = append(writes, writeOf(r))
+	}
+	return writes
 }
 
 // naiveStream knows only ConsumeStream and the topic's name, and never calls again.
@@ -148,11 +163,18 @@ func (w *world) cursor(ctx context.Context, tw *twin) source {
 	}
 }
 
-func (w *world) scan(tw *twin) (writes []write) {
-	err := w.client.Topic(tw.name).ScanPartitions(w.ctx, client.Range{}, func(_ *uint32, r *logv1.Record) error {
+func (w *world) scan(tw *twin) []write { return w.scanTopic(w.client.Topic(tw.name)) }
+
+func (w *world) scanTopic(topic *client.Topic) []write {
+	writes, err := scan(w.ctx, topic)
+	require.NoError(w.t, err)
+	return writes
+}
+
+func scan(ctx context.Context, topic *client.Topic) (writes []write, _ error) {
+	err := topic.Scan(ctx, client.Range{}, func(r *logv1.Record) error {
 		writes = append(writes, writeOf(r))
 		return nil
 	})
-	require.NoError(w.t, err, tw.name)
-	return writes
+	return writes, err
 }

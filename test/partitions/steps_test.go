@@ -17,15 +17,14 @@ import (
 var steps = []func(*world){
 	(*world).put, (*world).putInPartition, (*world).delete, (*world).writeThroughKafka, (*world).writeThroughKafka,
 	(*world).readVersions, (*world).putIfUnchanged, (*world).putIfUnchanged, (*world).putIfExistence, (*world).work,
-	(*world).switchCompression, (*world).transact, (*world).transact,
+	(*world).switchCompression, (*world).transact, (*world).transact, (*world).restartMirror,
 }
 
 // play runs rounds of random steps, each with one rare event at a random place. Every seed has all these events.
 func (w *world) play(stepsPerRound int) {
-	events := []func(){func() { w.grow(2) }, func() { w.grow(6) }, w.compact, w.elect}
+	events := []func(){func() { w.grow(2) }, func() { w.grow(6) }, w.compact, w.elect, w.restore, w.replaceStandby, w.createQueues}
 	w.rand.Shuffle(len(events), func(i, j int) { events[i], events[j] = events[j], events[i] })
-	// A by_key queue prevents growth, so the queues come late, and begin with a backlog.
-	for _, event := range append(events, w.createQueues, w.elect) {
+	for _, event := range append(events, w.elect) {
 		at := w.rand.IntN(stepsPerRound)
 		for i := range stepsPerRound {
 			if i == at {
@@ -35,6 +34,7 @@ func (w *world) play(stepsPerRound int) {
 		}
 		w.check()
 	}
+	w.failOver()
 	w.setCompression(true)
 	// A follower stops reading once it has what it expects. A last value of each key reveals any record that it has too many.
 	for i := range keyCount {
@@ -43,6 +43,11 @@ func (w *world) play(stepsPerRound int) {
 	w.check()
 	w.drainQueues()
 	w.requireCompressedParts()
+}
+
+func (w *world) replaceStandby() {
+	w.failOver()
+	w.addStandby()
 }
 
 func (w *world) put() {
@@ -225,13 +230,15 @@ func (w *world) setCompactionLag(lag time.Duration) {
 	}
 }
 
-// elect restarts the leader. The next one knows neither its windows nor its leases' keys, and its streams move.
+// elect restarts the leader. The next one knows neither whose turn it is nor its leases' keys, and its streams move.
 func (w *world) elect() {
 	ctx, cancel := context.WithTimeout(w.ctx, patience)
 	defer cancel()
 	leader, err := w.cluster.WaitLeader(ctx)
 	require.NoError(w.t, err)
 	w.logf("restart the leader %s", leader.Name)
+	w.elections.Add(1)
+	defer w.elections.Add(1)
 	leader.Stop()
 	require.NoError(w.t, leader.Revive())
 	require.Eventually(w.t, func() bool { return leader.Agent().View().Ready }, patience, 5*time.Millisecond)

@@ -3,9 +3,12 @@ package partitions
 import (
 	"context"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"net/http"
+	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -35,11 +38,14 @@ type twin struct {
 	name       string // of the topic with keys
 	partitions uint32
 	followers  []*follower
+	rivalries  []*rivalry
 	versions   map[string]version // what a client has read of each key
 	receipts   map[string]string  // of each key's leased job
 }
 
 func (tw *twin) jobTopic() string { return tw.name + "-jobs" }
+
+func (tw *twin) outputTopic() string { return tw.name + "-outputs" }
 
 // world is a cluster with its twins, and the model of all of them.
 type world struct {
@@ -50,6 +56,9 @@ type world struct {
 	client  *client.Client
 	http    *http.Client
 	kafka   *kgo.Client
+	standby *standby
+	// elections rises at the beginning and at the end of each, so it is odd during one.
+	elections atomic.Int64
 
 	model     *model
 	twins     []*twin
@@ -83,6 +92,7 @@ func newWorld(t *testing.T, seed uint64) *world {
 	w.addTwin("one", 1)
 	w.addTwin("seven", 7)
 	w.growing = w.addTwin("growing", 1)
+	w.addStandby()
 	return w
 }
 
@@ -94,9 +104,14 @@ func (w *world) addTwin(name string, partitions uint32) *twin {
 	require.NoError(w.t, err)
 	_, err = w.client.Topic(tw.jobTopic()).CreateWith(w.ctx, client.TopicSettings{Partitions: &partitions})
 	require.NoError(w.t, err)
+	_, err = w.client.Topic(tw.outputTopic()).CreateWith(w.ctx, client.TopicSettings{})
+	require.NoError(w.t, err)
+	for _, cursor := range slices.Sorted(maps.Keys(rivalries)) {
+		tw.rivalries = append(tw.rivalries, w.startRivalry(tw, cursor))
+	}
 	for _, kind := range followers {
 		ctx, stop := context.WithCancel(w.ctx)
-		tw.followers = append(tw.followers, &follower{name: kind.name, next: kind.open(w, ctx, tw), stop: stop, got: histories{}})
+		tw.followers = append(tw.followers, &follower{name: kind.name, next: kind.open(w, ctx, tw), stop: stop})
 	}
 	w.twins = append(w.twins, tw)
 	return tw
