@@ -113,6 +113,75 @@ func TestARefusedRecordHoldsTheOtherPartitions(t *testing.T) {
 	require.Equal(t, a.order("orders"), b.order("orders"))
 }
 
+// next returns the token after the next n records of the cursor "c" on "orders".
+func (s *site) next(done string, n int) string {
+	s.t.Helper()
+	for range n {
+		resp := must(s.Topic("orders").Cursor("c").Next(s.t.Context(), done, testTimeout))
+		done = resp.GetDone()
+	}
+	return done
+}
+
+// unread returns what the cursor "c" on "orders" has yet to deliver, in the form of order.
+func (s *site) unread() (all []string) {
+	s.t.Helper()
+	for done := ""; ; {
+		resp := must(s.Topic("orders").Cursor("c").Next(s.t.Context(), done, 0))
+		if resp.GetRecord() == nil {
+			return all
+		}
+		all = append(all, fmt.Sprint(resp.GetPartition(), "/", resp.GetRecord().GetOffset()))
+		done = resp.GetDone()
+	}
+}
+
+// R1, R13: the standby gets no snapshot after the cursor has begun to read.
+func TestAnOutputFinishesItsInputsInAllPartitionsOfACopy(t *testing.T) {
+	for name, c := range map[string]struct {
+		read     func(a *site)
+		finished int
+	}{
+		"one output for many partitions": {func(a *site) { a.output(a.next("", 5)) }, 5},
+		"after a plain commit": {func(a *site) {
+			done := a.next("", 1)
+			a.output(done)
+			done = a.next(done, 3)
+			require.NoError(a.t, a.Topic("orders").Cursor("c").Commit(a.t.Context(), done))
+			a.output(a.next(done, 1))
+		}, 5},
+		"across a growth": {func(a *site) {
+			done := a.next("", 7)
+			a.grow("orders", 4)
+			a.scatter(3, 0, 3)
+			a.output(a.next(done, 2))
+		}, 9},
+		"after a rewind": {func(a *site) {
+			a.output(a.next("", 7))
+			must(a.Topic("orders").Cursor("c").RewindTo(a.t.Context(), client.Bound{}))
+			a.output(a.next("", 2))
+		}, 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			ctx, a, b := twoSites(t)
+			a.produce("orders", 1)
+			a.grow("orders", 3)
+			a.scatter(1, 2, 1, 0, 2, 1)
+			a.produce("out", 1)
+			mirrorOnce(a, b)
+			c.read(a)
+			m := &stepper{Mirror: newMirror(a, b), from: a}
+			defer m.crash()
+			require.NoError(t, m.survey())
+			m.session.awaited = nil
+			require.NoError(t, m.copy(100))
+			require.NoError(t, m.target.require(ctx, entry.MirrorChange{Op: entry.Promote, Peer: m.source.id, Patterns: []string{"*"}}))
+			require.NoError(t, checkEqual(a, b, "out"))
+			require.Equal(t, a.order("orders")[c.finished:], b.unread())
+		})
+	}
+}
+
 // R13. The mirrors of these tests take one cursor with a long name for a full entry.
 func TestASnapshotMovesAllPartitionsOfACursorAtOnce(t *testing.T) {
 	ctx, a, b := twoSites(t)

@@ -23,6 +23,8 @@ type doneReader struct {
 	patterns    entry.Patterns
 	last        pack.Batch                 // a group sends its done once
 	generations map[record.Consumer]uint64 // the ids of the announced generations
+	cursors     sentCursors
+	format      uint32 // of the mirror
 }
 
 // describe completes b from its stored form.
@@ -63,8 +65,17 @@ func (d *doneReader) describe(ctx context.Context, b *nodev1.MirrorBatch, stored
 		done.Epoch = c.Run.ID
 		b.Run = d.announce(c, t.ID)
 	}
+	// The position in a copied done belongs to the first source, whose stream has completed it.
+	if done.Through != 0 && b.InputTopicId != 0 && !g.IsCopied {
+		if err := d.cursors.complete(d.catalog, &done, b.InputTopicId); err != nil {
+			return err
+		}
+	}
 	d.last = pack.Batch{Index: stored.Index, Done: stored.Done}
 	b.Done = entry.EncodeDone(&done)
+	if d.format < entry.Format6 {
+		b.Done, b.InputTopicId = entry.DoneForFormat5(b.GetDone(), b.GetInputTopicId())
+	}
 	return nil
 }
 

@@ -64,7 +64,7 @@ func (s *Service) Read(req *nodev1.ReadRequest, rest pages.Source[nodev1.ReadReq
 		fills: map[uint64]*manifest.Rule{}, format: req.GetFormat(),
 	}
 	r.awaited.byName = map[record.Transaction]*awaitedOutcome{}
-	r.dones = &doneReader{catalog: s.Catalog, by: r.by, patterns: r.patterns, generations: map[record.Consumer]uint64{}}
+	r.dones = &doneReader{catalog: s.Catalog, by: r.by, patterns: r.patterns, generations: map[record.Consumer]uint64{}, format: r.format}
 	if err := cmp.Or(checkMirror(req.GetFormat()), r.patterns.Check(), s.checkCluster(req.GetClusterId())); err != nil {
 		return err
 	}

@@ -155,6 +155,18 @@ func IsOutcome(m *record.Mark) bool {
 // EncodeDone returns a mark as a part holds it.
 func EncodeDone(m *record.Mark) []byte { return appendMark(nil, m, nil) }
 
+// DoneForFormat5 converts an encoded done and its input id for a target that knows no topic tokens. Such a target could move only
+// one partition of the cursor. With the input id 0 it moves none, and notes that it has missed a done.
+func DoneForFormat5(encoded []byte, inputID uint64) ([]byte, uint64) {
+	done, err := DecodeDone(encoded)
+	if err != nil || done.Through == 0 {
+		return encoded, inputID
+	}
+	done.Through = 0
+	done.Others = ""
+	return EncodeDone(done), 0
+}
+
 // DecodeDone reads the result of EncodeDone, or returns a *record.InvalidError.
 func DecodeDone(b []byte) (*record.Mark, error) {
 	f := Fields{Rest: b}

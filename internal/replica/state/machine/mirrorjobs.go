@@ -182,15 +182,48 @@ func (m *Machine) copyDone(link int, b *entry.Batch, result *Result) {
 		}
 		result.touch(c)
 	default:
-		cursor := entry.CopiedConsumer{SourceID: b.InputID(), Progress: entry.Progress{Consumer: done.Consumer, Next: done.Offset}}
-		if c != nil {
-			cursor.Clean = c.Clean
-			cursor.Committed = c.Committed.Moved()
+		isRewound := c != nil && c.Next >= done.Offset
+		if m.moveCopiedCursor(link, t, done, result) {
+			m.copyOtherMarks(link, done, isRewound, result)
 		}
-		if m.syncConsumer(link, &cursor, result) != Accepted {
-			s.doubt(link)
+	}
+}
+
+// moveCopiedCursor sets a cursor of the copy t to a mark's offset, and reports whether it could.
+func (m *Machine) moveCopiedCursor(link int, t *Topic, mark *record.Mark, result *Result) bool {
+	s := m.topics
+	cursor := entry.CopiedConsumer{SourceID: t.Origin.ID, Progress: entry.Progress{Consumer: mark.Consumer, Next: mark.Offset}}
+	if c := s.consumers.Get(mark.Consumer); c != nil {
+		cursor.Clean = c.Clean
+		cursor.Committed = c.Committed.Moved()
+	}
+	isMoved := m.syncConsumer(link, &cursor, result) == Accepted
+	if !isMoved {
+		s.doubt(link)
+	}
+	s.dropRedriven(mark, result)
+	return isMoved
+}
+
+// copyOtherMarks moves a cursor in the further partitions of a copied done (R13). isRewound says that the source has rewound it since
+// the last snapshot. Only then does it go back, or it would repeat a key's old value without the new one.
+func (m *Machine) copyOtherMarks(link int, done *record.Mark, isRewound bool, result *Result) {
+	s := m.topics
+	for other := range done.OtherMarks() {
+		t := s.byName(other.Topic)
+		if t == nil || !t.isCopyOf(link, t.Origin.ID) {
+			// The partition is newer than the last binding, and so has no record before the done's.
+			continue
 		}
-		s.dropRedriven(done, result)
+		// The copy has all records before the done's (R12). It may still lack the holes after them.
+		other.Offset = min(other.Offset, t.Next)
+		switch c := s.consumers.Get(other.Consumer); {
+		case c == nil, c.Next < other.Offset:
+			m.moveCopiedCursor(link, t, &other, result)
+		case c.Next > other.Offset && isRewound:
+			m.moveCopiedCursor(link, t, &other, result)
+			s.doubt(link) // the source may have rewound only some partitions
+		}
 	}
 }
 
