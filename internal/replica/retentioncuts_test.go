@@ -34,8 +34,12 @@ func withSizes(t *testing.T, nodes int, conf func(*replica.Config), f func(*test
 func (c sizedCluster) fill(topic string, records int) { c.fillAt(time.Now(), topic, records) }
 
 func (c sizedCluster) fillAt(stamp time.Time, topic string, records int) {
-	for range records / 10 {
-		part, value := record.Part{Topic: topic, Count: 10}, make([]byte, 1022)
+	c.fillBatches(stamp, topic, records/10, 10)
+}
+
+func (c sizedCluster) fillBatches(stamp time.Time, topic string, batches int, records uint32) {
+	for range batches {
+		part, value := record.Part{Topic: topic, Count: records}, make([]byte, 1022)
 		part.NamesPartition = c.leader().r.Topics().Partitions(topic) > 1
 		for range part.Count {
 			_, _ = c.noise.Read(value)
@@ -106,15 +110,68 @@ func TestATopicKeepsItsOwnSize(t *testing.T) {
 			if round%3 == 2 {
 				c.pack()
 			}
-			require.Equal(t, min(70*(round+1), 200), c.kept("a"))
+			require.Equal(t, min(70*(round+1), 205), c.kept("a"))
 		}
 		isOutdated.Store(true)
 		require.NoError(t, c.leader().r.UpdateTopic(t.Context(), "a", record.TopicConfig{RetainSize: 1}, record.SetsRetainSize))
-		require.Equal(t, 200, c.kept("a"))
+		require.Equal(t, 205, c.kept("a"))
 		isOutdated.Store(false)
 		require.Equal(t, 10, c.kept("a"), "the newest batch stays")
 		require.Equal(t, 70, c.kept("other"))
 	})
+}
+
+// A topic with keys stores a batch in pieces, and a rewritten pack has only the rest of a batch.
+func TestASizeDeletesSingleRecordsOfABatch(t *testing.T) {
+	t.Parallel()
+	for _, isPacked := range []bool{false, true} {
+		withSizes(t, 1, func(c *replica.Config) { c.SegmentBytes, c.FlushAge = 4<<20, time.Hour }, func(t *testing.T, c sizedCluster) {
+			r := c.leader().r
+			configs := map[string]record.TopicConfig{
+				"plain": {}, "keys": {Keys: record.KeysHistory}, "compressed": {Compression: record.Zstd}, "jobs": {KeepUnfinished: true},
+			}
+			for name, config := range configs {
+				config.RetainSize = 1 << 30
+				c.create(name, config)
+				c.fillBatches(time.Now(), name, 1, 1000)
+				c.fillBatches(time.Now(), name, 1, 100)
+			}
+			_, err := r.Consumers().Change(t.Context(), dispatch.Caller{}, record.Consumer{Topic: "jobs", Name: "q", Queue: true},
+				dispatch.Change{Op: entry.Ensure, Offset: new(record.Offset(1000))})
+			require.NoError(t, err)
+			if isPacked {
+				c.pack()
+			}
+			for _, records := range []int{1024, 1023, 300, 299, 101, 100} {
+				for name := range configs {
+					require.NoError(t, r.UpdateTopic(t.Context(), name, record.TopicConfig{RetainSize: int64(records) << 10}, record.SetsRetainSize))
+					require.Equal(t, records, c.kept(name), "%s, packed: %v", name, isPacked)
+					extent, err := r.Topics().Space.Extent(c.topic(name))
+					require.NoError(t, err)
+					require.EqualValues(t, records<<10, extent.Bytes, name)
+				}
+				time.Sleep(time.Minute)
+			}
+		})
+	}
+}
+
+func TestTheClustersSizeDeletesSingleRecordsOfABatch(t *testing.T) {
+	t.Parallel()
+	for _, isPacked := range []bool{false, true} {
+		withSizes(t, 1, func(c *replica.Config) { c.SegmentBytes, c.FlushAge = 4<<20, time.Hour }, func(t *testing.T, c sizedCluster) {
+			c.fillBatches(time.Now(), "a", 1, 1000)
+			c.fillBatches(time.Now(), "a", 1, 100)
+			if isPacked {
+				c.pack()
+			}
+			for _, records := range []int{1024, 900, 400} {
+				c.leader().r.Retain(replica.Retain{Bytes: int64(records) << 10})
+				time.Sleep(time.Minute)
+				require.InDelta(t, records-2, c.kept("a"), 2, "packed: %v", isPacked)
+			}
+		})
+	}
 }
 
 func TestTheLargestTopicsPayForTheClustersSize(t *testing.T) {
@@ -197,7 +254,7 @@ func TestAMissingRunMakesRetentionDeleteLess(t *testing.T) {
 		require.NoError(t, r.UpdateTopic(t.Context(), "sized", record.TopicConfig{RetainSize: 100 << 10}, record.SetsRetainSize))
 		time.Sleep(5 * time.Second)
 		require.Equal(t, ends[0], c.topic("shared").Floor)
-		require.Equal(t, ends[1]-50, c.topic("sized").Floor)
+		require.Equal(t, ends[1]-60, c.topic("sized").Floor, "the batch before the missing run stays too")
 	})
 }
 

@@ -88,7 +88,7 @@ func TestRetentionWaitsAsLongAgainAsATransactionWasOpen(t *testing.T) {
 func withSizedTopic(t *testing.T, config record.TopicConfig, test func(*testing.T, sizedCluster)) {
 	t.Parallel()
 	withSizes(t, 1, func(c *replica.Config) { c.FirstFormat = replica.Format }, func(t *testing.T, c sizedCluster) {
-		config.RetainSize = 105 << 10
+		config.RetainSize = 100 << 10
 		c.create("read", config)
 		test(t, c)
 	})
@@ -187,7 +187,7 @@ func TestFinishedJobsWaitForHeldReaders(t *testing.T) {
 func TestSizesCountOnlyCommittedRecords(t *testing.T) {
 	t.Parallel()
 	for name, limit := range map[string]retentionLimit{
-		"the topic's size":   {topic: record.TopicConfig{RetainSize: 105 << 10}},
+		"the topic's size":   {topic: record.TopicConfig{RetainSize: 100 << 10}},
 		"the cluster's size": {cluster: replica.Retain{Bytes: 120 << 10}},
 	} {
 		t.Run(name, func(t *testing.T) {

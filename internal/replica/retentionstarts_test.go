@@ -47,7 +47,7 @@ type retentionLimit struct {
 
 // eachLimit lets each of two topics keep about 100 records, if it gets 10 in each 10 seconds.
 var eachLimit = map[string]retentionLimit{
-	"the topic's size":   {topic: record.TopicConfig{RetainSize: 105 << 10}},
+	"the topic's size":   {topic: record.TopicConfig{RetainSize: 100 << 10}},
 	"the topic's age":    {topic: record.TopicConfig{RetainAge: 100 * time.Second}},
 	"the cluster's size": {cluster: replica.Retain{Bytes: 220 << 10}},
 	"the cluster's age":  {cluster: replica.Retain{Age: 100 * time.Second}},
@@ -106,7 +106,7 @@ func TestAMonitorOfTheStartDoesNotStopRetention(t *testing.T) {
 func TestAnIdleTopicIsCutWhenItsReportEnds(t *testing.T) {
 	t.Parallel()
 	withSizes(t, 1, func(c *replica.Config) { c.Heartbeat = time.Second }, func(t *testing.T, c sizedCluster) {
-		c.create("sized", record.TopicConfig{RetainSize: 105 << 10})
+		c.create("sized", record.TopicConfig{RetainSize: 100 << 10})
 		c.create("aged", record.TopicConfig{RetainAge: 24 * time.Hour}) // its floor moves only every ten minutes
 		c.reportStart("sized")
 		c.reportStart("aged")
@@ -140,7 +140,7 @@ func TestARaisedLimitKeepsTheRecordsThatWaited(t *testing.T) {
 
 func TestAReaderSkipsNothingThatAReloadedBlockKeeps(t *testing.T) {
 	t.Parallel()
-	sized := record.TopicConfig{RetainSize: 105 << 10}
+	sized := record.TopicConfig{RetainSize: 100 << 10}
 	var isReloaded atomic.Bool
 	outdated := func() map[string]record.TopicConfig {
 		if !isReloaded.Load() {
@@ -199,7 +199,7 @@ func TestANewLeaderKeepsTheStartOfATopicInWhichAKafkaClientHasAskedForOne(t *tes
 	withSizes(t, 3, func(c *replica.Config) { c.FirstFormat = replica.Format }, func(t *testing.T, c sizedCluster) {
 		topics := []string{"asked", "other"}
 		for _, topic := range topics {
-			c.create(topic, record.TopicConfig{RetainSize: 105 << 10})
+			c.create(topic, record.TopicConfig{RetainSize: 100 << 10})
 		}
 		replaceLeader := func() {
 			time.Sleep(2 * time.Second)
@@ -233,8 +233,8 @@ func TestRecordsWaitOnlyWhileTheDisksHaveFreeSpace(t *testing.T) {
 				d := bootDisks(t)
 				defer d.close()
 				c := sized(d.cluster)
-				c.create("busy", record.TopicConfig{RetainSize: 55 << 10})
-				c.create("quiet", record.TopicConfig{RetainSize: 55 << 10})
+				c.create("busy", record.TopicConfig{RetainSize: 50 << 10})
+				c.create("quiet", record.TopicConfig{RetainSize: 50 << 10})
 				c.reportStart("busy")
 				c.reportStart("quiet")
 				c.fill("quiet", 100)

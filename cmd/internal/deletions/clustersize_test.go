@@ -31,12 +31,12 @@ func (m *model) mayExceed(t *topic, r *item, size int64) bool {
 }
 
 // maxBytesFrom returns an upper bound of the size of r and of the later records, in all partitions of its topic. Packed records
-// go in chunks, so each partition adds one.
+// go in chunks, so each partition adds one. A chunk of up to twice the usual size may go whole.
 func (m *model) maxBytesFrom(t *topic, r *item) int64 {
-	sum := t.maxBytes(r.batch) + chunkBytes
+	sum := t.maxBytes(r.offset) + 2*chunkBytes
 	for _, other := range m.siblingsOf(t) {
 		older := filter(other.records, func(o *item) bool { return o.step > 0 && o.step < r.step })
-		sum += other.maxBytes(uint64(len(older))) + chunkBytes
+		sum += other.maxBytes(uint64(len(older))) + 2*chunkBytes
 	}
 	return sum
 }

@@ -153,23 +153,10 @@ func (r *item) mayCount() bool {
 // maxBytes returns an upper bound of the size of the readable records from an offset on.
 func (t *topic) maxBytes(from uint64) (sum int64) {
 	from = max(from, t.lowest)
-	sum = t.bytesBeforeInBatch(from)
 	for _, r := range t.records[from:] {
 		if r.mayCount() {
 			sum += r.maxSize
 		}
-	}
-	return sum
-}
-
-// bytesBeforeInBatch returns what a size may count below an offset: "Records that were appended in one batch go together, so a
-// topic may keep up to about 1 MiB less."
-func (t *topic) bytesBeforeInBatch(offset uint64) (sum int64) {
-	if offset == t.next() {
-		return 0
-	}
-	for _, r := range t.records[t.records[offset].batch:offset] {
-		sum += r.maxSize
 	}
 	return sum
 }
@@ -182,10 +169,15 @@ func (t *topic) heldBytes() (most int64) {
 	return most
 }
 
-// minBytes returns a lower bound of the size of the batches after that of r.
+// minBytes returns a lower bound of the size of r and the later records. It is 0 for the newest batch, which stays.
 func (t *topic) minBytes(r *item) (sum int64) {
-	for _, later := range t.batchesAfter(r) {
-		sum += int64(len(later.value))
+	if len(t.batchesAfter(r)) == 0 {
+		return 0
+	}
+	for _, later := range t.records[r.offset:] {
+		if later.isReadable() && !later.isErased {
+			sum += int64(len(later.value))
+		}
 	}
 	return sum
 }
@@ -203,18 +195,18 @@ func (t *topic) jobBytes(before uint64) (sum int64) {
 	return sum
 }
 
-// mayExceed reports whether the topic can be above its own size while it keeps r.
+// mayExceed reports whether the topic can be above its own size while it keeps r: "A size deletes single records, also of one batch."
 func (t *topic) mayExceed(r *item, v view) bool {
 	switch {
 	case t.config.KeepUnfinished:
-		from := max(r.batch, t.lowest)
+		from := max(r.offset, t.lowest)
 		return t.jobBytes(from)+t.maxBytes(from) > v.RetainSize-v.RetainSize/50
 	case r.offset == t.next()-1:
 		return false // "The newest batch stays even if it exceeds the size."
 	case t.config.Keys == record.KeysNewest:
-		return t.maxCompactedBytes(r.batch) > v.RetainSize
+		return t.maxCompactedBytes(r.offset) > v.RetainSize
 	}
-	return t.maxBytes(r.batch) > v.RetainSize
+	return t.maxBytes(r.offset) > v.RetainSize
 }
 
 // maxCompactedBytes is maxBytes with one record of each key: "frequent updates of one key push no other key out".

@@ -166,7 +166,7 @@ func (p *Policy) lossByBlock(d config.Topic, t catalog.Topic) loss {
 		to, err = topics.Records.OffsetAt(t, p.clock().Add(-d.RetainAge).UnixNano())
 	}
 	if err == nil && lowered&record.SetsRetainSize != 0 {
-		floor, floorErr := topics.Space.FloorWithin(t, uint64(d.RetainSize))
+		floor, floorErr := topics.Space.FloorForSize(t, uint64(d.RetainSize))
 		bySize, offsetErr := topics.Records.OffsetFrom(t, floor)
 		err = cmp.Or(floorErr, offsetErr)
 		if bySize > to {

@@ -234,13 +234,8 @@ func (o *oracle) checkLimits() {
 		if !t.config.HasOwnRetention() || t.config.KeepUnfinished || last < 0 || t.records[last].hiddenBy != simEntry(o.applied) {
 			continue
 		}
-		// Whole batches go, and the last record of a batch may be its smallest.
-		first := last
-		for first > 0 && t.records[first-1].appendedBy == t.records[first].appendedBy {
-			first--
-		}
 		var size int64
-		for _, r := range t.records[first:] {
+		for _, r := range t.records[last:] {
 			size += int64(len(r.text))
 		}
 		age := time.Since(time.Unix(0, t.records[last].appended))

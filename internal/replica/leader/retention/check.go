@@ -96,7 +96,7 @@ func checkTopicSize(c *catalog.Catalog, t catalog.Topic, floor record.Position) 
 // checkClusterSize returns nil if the cuts are necessary to stay within the cluster's size. shared holds the partitions
 // that count towards that size. fresh is what each whole topic has from its first fresh job on, and rest what jobs leave of the size.
 //
-// It measures what the topics would keep if each cut left one more batch or chunk, and makes two checks. First, that
+// It measures what the topics would keep if each cut left one more record or chunk, and makes two checks. First, that
 // total must exceed the cluster's size, or the cuts delete too much.
 //
 // Second, no small topic may lose records in place of a large one. The size of the smallest topic with a cut is taken

@@ -228,31 +228,14 @@ func (x *planning) floorForSize(t *catalog.Topic) record.Position {
 	return x.floorWithin(t, size+dirty)
 }
 
-// floorWithin is Catalog.FloorWithin, but keeps the newest committed batch. A larger batch than the limit would otherwise be gone
-// before anyone has read it.
+// floorWithin is Space.FloorForSize, which keeps the newest committed batch.
 func (x *planning) floorWithin(t *catalog.Topic, bytes uint64) record.Position {
 	if t.Bytes <= bytes {
 		return t.Floor
 	}
-	floor, err := x.Catalog.Space.FloorWithin(*t, bytes)
+	floor, err := x.Catalog.Space.FloorForSize(*t, bytes)
 	x.note(err)
-	if floor == t.Floor || x.leavesRecords(t, floor) {
-		return floor
-	}
-	if newest := uint64(x.bytesFrom(t, floor-1)); newest > bytes {
-		return x.floorWithin(t, newest)
-	}
-	return t.Floor
-}
-
-// leavesRecords reports whether t has committed records from a floor on.
-func (x *planning) leavesRecords(t *catalog.Topic, floor record.Position) bool {
-	if floor >= t.PositionAfter || !t.Transactions.IsUsed {
-		return floor < t.PositionAfter
-	}
-	bytes, err := x.Catalog.Space.MostBytesFrom(*t, floor)
-	x.note(err)
-	return bytes > 0
+	return floor
 }
 
 // DeadAge returns the longest dead_age of the queues whose dead letters go to the named topic, or 0 if there is none.

@@ -404,12 +404,20 @@ func (k *keeper) offsetWithin(s *keepSurvey, size uint64) (record.Offset, error)
 	case s.held >= size:
 		return s.limit.Offset, nil
 	}
-	// Aim a 64th below the size. Without that margin, each check might free only a few records, and many would follow.
-	reserved := min(s.pinned+size/64, size)
+	offset, err := k.offsetLeaving(s, size-min(s.pinned, size))
+	if err != nil || !s.queues.Has(s.floor.Offset, min(offset, s.limit.Offset)) {
+		return offset, err
+	}
+	// The floor passes jobs, so aim a 64th below the size. Otherwise each check might free only a few records, and many would follow.
+	return k.offsetLeaving(s, size-min(s.pinned+size/64, size))
+}
+
+// offsetLeaving returns the lowest offset from which the topic has at most that many bytes.
+func (k *keeper) offsetLeaving(s *keepSurvey, bytes uint64) (record.Offset, error) {
 	view := k.cfg.Catalog.View()
-	position, err := k.cfg.Catalog.Space.FloorWithin(k.topic, size-reserved)
+	position, err := k.cfg.Catalog.Space.FloorWithin(k.topic, bytes)
 	if err == nil && position > k.topic.Floor {
-		err = checkExcess(k.cfg.Catalog, k.topic, position, size-reserved)
+		err = checkExcess(k.cfg.Catalog, k.topic, position, bytes)
 	}
 	if errors.As(err, new(*withinSizeError)) && k.cfg.Catalog.View() == view {
 		k.reportRefusal(err)

@@ -147,7 +147,7 @@ func (p *pool) shrink(ctx context.Context) (cuts []entry.Cut) {
 		m.spared = max(m.spared, m.fresh)
 	}
 	level = levelOf(p.members, size)
-	// Cut the largest topics first. A cut takes whole chunks, so it may free more than was asked. The smaller topics
+	// Cut the largest topics first. A cut takes small chunks whole, so it may free more than was asked. The smaller topics
 	// then lose less, or nothing.
 	slices.SortStableFunc(p.members, func(a, b *member) int { return cmp.Compare(b.size, a.size) })
 	for _, m := range p.members {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"time"
 
+	"github.com/logd-io/logd/internal/replica/store/pack"
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
@@ -25,6 +26,12 @@ func (sp *Space) Extent(t Topic) (Extent, error) {
 		return Extent{Lowest: t.Next}, err
 	}
 	bytes := t.Bytes - min(max(floor.bytes, sp.measured.Load().topics[t.ID].removed), t.Bytes)
+	if size := uint64(t.Config.RetainSize); size > 0 && bytes > size && t.Floor > 0 {
+		// The estimate counts all of the batch in which the floor lies, so a topic at its size would seem to exceed that.
+		if exact, err := sp.BytesFrom(t.with(pack.NoRequest), t.Floor); err == nil {
+			bytes = min(bytes, exact)
+		}
+	}
 	stored := sp.stored(&t, bytes)
 	return Extent{Lowest: floor.offset, Bytes: bytes, Stored: stored, Held: stored}, err
 }

@@ -4,6 +4,7 @@ import (
 	"math"
 
 	"github.com/logd-io/logd/internal/replica/state/manifest"
+	"github.com/logd-io/logd/internal/wire/record"
 )
 
 // Usage says how much of some runs is retained. It is immutable.
@@ -28,6 +29,18 @@ func (k *Chunk) share(count uint64) int64 {
 	return int64(math.Ceil(float64(k.Stored) * (float64(count) / float64(k.Count))))
 }
 
+// hasLargeBatch reports whether the chunk ends with a batch that is larger than a usual chunk.
+func (k *Chunk) hasLargeBatch() bool { return k.recordBytes() > 2*chunkBytes }
+
+// countedFrom returns how many of the chunk's records count towards a size, if a floor lies before its end. A small chunk counts
+// in full until all of it is deleted. A large batch lies at the end of its chunk, so its positions tell how much of it is left.
+func (k *Chunk) countedFrom(floor record.Position) uint64 {
+	if floor <= k.Position || !k.hasLargeBatch() {
+		return k.Count
+	}
+	return min(uint64(k.End-floor), k.Count)
+}
+
 // Measure reads the indexes of the runs, but only those blocks that several topics share or that a rule cuts through.
 func (s *Store) Measure(runs manifest.Runs, rules manifest.Rules) *Usage {
 	u := &Usage{Topics: make(map[uint64]int64), Records: make(map[uint64]int64), Deleted: make(map[manifest.Number]int64)}
@@ -49,6 +62,9 @@ func (s *Store) Measure(runs manifest.Runs, rules manifest.Rules) *Usage {
 			rule := rules(k.Topic)
 			rule.Aborted = rule.Aborted.After(run.Packs[k.Pack].Planned)
 			count, isWhole := k.retained(rule)
+			if rule.Floor < k.End {
+				count = min(count, k.countedFrom(rule.Floor)+k.pinned(&rule))
+			}
 			if count > 0 && rule.KeysSince > 0 {
 				u.Records[k.Topic] += k.recordBytes()
 			}

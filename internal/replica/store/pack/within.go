@@ -24,8 +24,8 @@ func (s *Store) FloorWithin(runs manifest.Runs, topic uint64, floor record.Posit
 }
 
 // FloorsWithin raises the floors of some topics until they keep at most that many stored bytes together, and returns how many
-// they keep. Chunks go in the order of their newest records, whichever topic has them. It counts as Measure does: whole
-// chunks, and nothing of what an unreadable index hides.
+// they keep. Chunks go in the order of their newest records, whichever topic has them. It counts as Measure does: small
+// chunks whole, large ones by the share of their records, and nothing of what an unreadable index hides.
 func (s *Store) FloorsWithin(runs manifest.Runs, floors []Floor, bytes int64) (raised []Floor, kept int64) {
 	raised = slices.Clone(floors)
 	for i := range slices.Backward(runs) {
@@ -48,8 +48,15 @@ func (s *Store) FloorsWithin(runs manifest.Runs, floors []Floor, bytes int64) (r
 			if kept <= bytes {
 				break
 			}
-			raised[k.floor].Position = k.end
 			kept -= k.size
+			var staying uint64
+			if kept < bytes {
+				staying = k.divisible * uint64(bytes-kept) / uint64(k.size)
+			}
+			raised[k.floor].Position = k.end - record.Position(staying)
+			if staying > 0 {
+				kept += k.size * int64(staying) / int64(k.divisible)
+			}
 		}
 		break
 	}
@@ -61,6 +68,8 @@ type sizedChunk struct {
 	floor int // the index of its topic's floor
 	end   record.Position
 	size  int64
+	// divisible is the number of its records if a floor may lie among them, and otherwise 0.
+	divisible uint64
 }
 
 // sizeChunks returns the chunks of a run that end above their topics' floors. With mayJoin, it reads less of the index.
@@ -74,9 +83,15 @@ func (s *Store) sizeChunks(run *manifest.Run, floors []Floor, mayJoin bool) (chu
 			return mayJoin && k.Position >= f.Position && !k.storedOf(run, f.Uncounted).Overlaps(k.First, k.Next)
 		}
 		for k, err := range s.Chunks(run, f.Topic, f.Position, canJoin) {
-			if err == nil {
-				chunks = append(chunks, sizedChunk{floor: i, end: k.End, size: int64(float64(k.Stored) * factor * k.committedShare(run, f.Uncounted))})
+			if err != nil {
+				continue
 			}
+			count := k.countedFrom(f.Position)
+			sized := sizedChunk{floor: i, end: k.End, size: int64(float64(k.share(count)) * factor * k.committedShare(run, f.Uncounted))}
+			if k.hasLargeBatch() {
+				sized.divisible = count
+			}
+			chunks = append(chunks, sized)
 		}
 	}
 	return chunks
