@@ -9,6 +9,7 @@ import (
 
 	"github.com/logd-io/logd/cmd/internal/consume"
 	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/clients/jobrange"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"
@@ -59,6 +60,10 @@ group reset -topic orders:1 -to 4711 billing`,
 				if at.Exact && slices.ContainsFunc(done.GetPartitions(), isElsewhere) {
 					fmt.Fprintf(env.Stderr, "Warning: a partition that lacks offset %d gets its nearest end instead.\n", at.Offset)
 				}
+				if n := done.GetSkipped(); n > 0 {
+					counts := &logv1.MovePreview{AtMost: done.GetAtMost()}
+					fmt.Fprintf(env.Stderr, "Warning: the group would skip %s.\n", counted(counts, n, "record"))
+				}
 				result := newGroupReset(done, *isDryRun)
 				if *format == cli.JSON {
 					return cli.WriteJSON(env.Stdout, result)
@@ -92,7 +97,7 @@ func newGroupReset(done *logv1.ResetGroupResponse, isDryRun bool) groupReset {
 	r := groupReset{Name: done.GetName(), IsDryRun: isDryRun, IsNew: done.GetIsNew()}
 	for _, p := range done.GetPartitions() {
 		r.Partitions = append(r.Partitions, resetPartitionJSON{
-			p.GetTopic(), p.GetPartition(), p.Former, p.GetCommitted(), p.GetNext(), p.GetNext() - p.GetCommitted() - p.GetHeld() - p.GetHoles(), p.GetHeld(),
+			p.GetTopic(), p.GetPartition(), p.Former, p.GetCommitted(), p.GetNext(), jobrange.LagAfter(p), p.GetHeld(),
 		})
 	}
 	return r

@@ -5,13 +5,8 @@ import (
 	"context"
 	"flag"
 	"fmt"
-	"math"
-	"time"
 
-	"github.com/logd-io/logd/internal/base/syntax"
 	"github.com/logd-io/logd/internal/clients/cli"
-	"github.com/logd-io/logd/internal/clients/jobrange"
-	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
 )
 
@@ -161,23 +156,7 @@ queue purge -topic orders -before 2h -yes mail`,
 				if err != nil {
 					return err
 				}
-				q, point, err := c.queue().Locate(ctx, at)
-				if jobrange.NeedsTime(err, at) {
-					return c.purgePartitions(ctx, q.GetLag(), at, *yes)
-				}
-				if err != nil {
-					return err
-				}
-				if err := c.ask(*yes, "Queue %s has a lag of %d. This cancels all its unfinished jobs below offset %d, also scheduled ones.", c.title(), q.GetLag(), point.Offset); err != nil {
-					return err
-				}
-				return c.atLeader(ctx, func(ctx context.Context, t *client.Topic) error {
-					n, err := t.Queue(c.Name).PurgeBefore(ctx, point.Offset)
-					if err != nil {
-						return err
-					}
-					return c.writeCount("Jobs purged from", n)
-				})
+				return c.purgeQueue(ctx, at, *yes)
 			})
 		},
 	}
@@ -205,67 +184,6 @@ queue rewind -topic orders -to earliest -yes mail`,
 			})
 		},
 	}
-}
-
-func (c *consumerCall) rewindQueue(ctx context.Context, to syntax.Start, yes bool) error {
-	q, point, err := c.queue().Locate(ctx, to)
-	if jobrange.NeedsTime(err, to) {
-		return c.rewindQueuePartitions(ctx, to, yes)
-	}
-	if err != nil {
-		return err
-	}
-	if err := c.ask(yes, "This moves queue %s from offset %d to %d. Every job from there on runs again, and no earlier one runs.", c.title(), q.GetFirstOpen(), point.Start); err != nil {
-		return err
-	}
-	q, err = c.queue().Rewind(ctx, point.Start, to.Exact)
-	if err != nil {
-		return err
-	}
-	defer warnOfLoss(c.env, q)
-	return writeQueue(c.env.Stdout, *c.format, "Rewound queue "+c.title(), q)
-}
-
-func (c *consumerCall) purgePartitions(ctx context.Context, lag uint64, before syntax.Start, yes bool) error {
-	at, err := c.queue().LocateTime(ctx, before, c.env.Interactive && !yes)
-	if err != nil {
-		return err
-	}
-	const warning = "Queue %s has a lag of %d. This cancels its unfinished jobs from before %s in all partitions, also scheduled ones."
-	if err := c.ask(yes, warning, c.title(), lag, appendTimeText(at)); err != nil {
-		return err
-	}
-	return c.atLeader(ctx, func(ctx context.Context, t *client.Topic) error {
-		n, err := t.Queue(c.Name).PurgeBeforeTime(ctx, at)
-		if err != nil {
-			return err
-		}
-		return c.writeCount("Jobs purged from", n)
-	})
-}
-
-func (c *consumerCall) rewindQueuePartitions(ctx context.Context, to syntax.Start, yes bool) error {
-	at, err := c.queue().LocateRewindTime(ctx, to, c.env.Interactive && !yes)
-	if err != nil {
-		return err
-	}
-	const warning = "This moves queue %s to %s in all partitions. Every job from there on runs again, and no earlier one runs."
-	if err := c.ask(yes, warning, c.title(), appendTimeText(at)); err != nil {
-		return err
-	}
-	return c.showQueue(ctx, "Rewound queue", func(ctx context.Context, t *client.Topic) (*logv1.Queue, error) {
-		return t.Queue(c.Name).RewindToTime(ctx, at)
-	})
-}
-
-func appendTimeText(at time.Time) string {
-	if at.Equal(time.Unix(0, math.MaxInt64)) {
-		return "the end"
-	}
-	if at.Unix() <= 0 {
-		return "the earliest record"
-	}
-	return wholeSeconds(at.UnixNano())
 }
 
 // ask makes a user on a terminal confirm a warning, unless the command has -yes.

@@ -1,13 +1,13 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"flag"
 	"fmt"
+	"strings"
 
-	"github.com/logd-io/logd/cmd/internal/queuejobs"
 	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/clients/jobrange"
 	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/internal/wire/topiclist"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -20,10 +20,11 @@ func topicTrimCommand() cli.Command {
 		Synopsis: "Delete a topic's oldest records",
 		Args:     "<topic>",
 		Long: `Permanently deletes the records before a point, as retention would: also those that cursors and
-queues have not finished. The others keep their offsets. On a terminal, the command asks first.
+queues have not finished. The others keep their offsets. On a terminal, the command says how many
+go, and asks first.
 
-A key can have records in several partitions. If a trim deletes its newest record and leaves an
-older value elsewhere, that value becomes doubtful; see 'logd key list -h'.
+A time or latest trims all partitions. An offset needs one, like orders:1. If that deletes a key's
+newest record and leaves an older value elsewhere, the value becomes doubtful; see 'logd key list -h'.
 
 The nodes free the space when at least half of a file is deleted. 'logd erase -wait' frees all
 of it, and leaves none of the records on any member's disk.` + manageHelp,
@@ -49,38 +50,53 @@ func (c topicCall) trim(ctx context.Context, args []string, before string, ask b
 		return err
 	}
 	t, err := c.call(ctx, args, (*client.Topic).Describe)
-	if err := cmp.Or(err, topiclist.CheckSingle(t)); err != nil {
-		return err
-	}
-	if t.GetProtected() {
-		return topiclist.ProtectedError(t.GetName(), "a trim") // the leader would refuse after the question
-	}
-	point, err := queuejobs.LocateInTopic(ctx, c.connect, t.GetName(), at)
 	if err != nil {
 		return err
 	}
-	offset := point.Offset
-	if isLatest := at.FromEnd && at.Last == 0; !at.Exact && !isLatest && offset <= t.GetLowest() {
-		offset = 0 // a routine trim that finds no readable record spares the pinned jobs, whatever their age
+	move := jobrange.Move{Kind: jobrange.Trim, Topic: t.GetName(), TopicID: t.GetId()} // the name may soon belong to a new topic
+	preview, err := previewMove(ctx, c.connect, &move, at, ask)
+	if err != nil {
+		return err
 	}
-	hasPartitionedKeys := t.GetPartitions() > 1 && t.GetKeys() != logv1.KeyMode_KEY_MODE_UNSPECIFIED
-	if hasPartitionedKeys && offset > t.GetLowest() {
+	isPartOfKeys := t.GetPartitions() > 1 && !topiclist.IsSum(t) && t.GetKeys() != logv1.KeyMode_KEY_MODE_UNSPECIFIED
+	if isPartOfKeys && move.TrimRequest().GetBefore() > t.GetLowest() {
 		warnf(c.env)("if this trim deletes a key's newest value and another partition has an older value, that value "+
 			"becomes doubtful. Reading it by the name %[1]s then gets PARTITIONED, until you write or delete its key again. "+
 			"'logd key list -topic %[1]s' names such keys", record.BaseTopic(t.GetName()))
 	}
-	mayDeletePinned := offset > 0 && t.GetKeepUnfinished() // pinned jobs lie below the lowest offset
-	if ask && (offset > t.GetLowest() || mayDeletePinned) {
-		warning := fmt.Sprintf("Topic %s has the offsets [%d, %d). This permanently deletes its records below %d, also unfinished jobs.",
-			t.GetName(), t.GetLowest(), t.GetNext(), offset)
-		if n := t.GetPinnedJobs(); n > 0 {
-			warning += fmt.Sprintf(" Its queues have %d of those below offset %d.", n, t.GetLowest())
-		}
+	if warning := trimWarning(&move, preview); ask && warning != "" {
 		if err := confirm(c.env, *c.format, warning, t.GetName()); err != nil {
 			return err
 		}
 	}
-	return c.show("Trimmed topic", func(named *client.Topic, ctx context.Context) (*logv1.Topic, error) {
-		return named.WithID(t.GetId()).Trim(ctx, offset) // the name may belong to a new topic by now
-	})(ctx, args)
+	var trimmed *logv1.Topic
+	err = c.connect.ToLeader(ctx, func(ctx context.Context, leader *client.Client) (err error) {
+		trimmed, err = logv1.NewTopicsClient(leader.Conn()).TrimTopic(ctx, move.TrimRequest())
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	return writeTopic(c.env.Stdout, *c.format, "Trimmed topic", trimmed, nil)
+}
+
+// trimWarning returns "" if the trim deletes nothing.
+func trimWarning(move *jobrange.Move, p *logv1.MovePreview) string {
+	if p != nil && p.GetLost()+p.GetPinnedJobs()+p.GetDeadJobs() == 0 {
+		return ""
+	}
+	text := fmt.Sprintf("This permanently deletes %s of topic %s, %s.", counted(p, p.GetLost(), "record"), move.Topic, pointText(move, "before"))
+	if n := p.GetPinnedJobs(); n > 0 {
+		text += fmt.Sprintf(" It also deletes %s.", counted(p, n, "pinned job"))
+	}
+	if n := p.GetDeadJobs(); n > 0 {
+		text += fmt.Sprintf(" Its queues forget %s.", counted(p, n, "dead job"))
+	}
+	if names := p.GetCursors(); len(names) > 0 {
+		text += fmt.Sprintf("\nCursors that have not read them all: %s.", strings.Join(names, ", "))
+	}
+	if names := p.GetQueues(); len(names) > 0 {
+		text += fmt.Sprintf("\nQueues that have not finished them all: %s.", strings.Join(names, ", "))
+	}
+	return text
 }

@@ -18,7 +18,7 @@ func TestTrimDeletesExactlyTheOldestRecords(t *testing.T) {
 	user.ok("queue create -topic t q")
 	admin.exitsWith(2, "topic trim t")
 	require.Contains(t, admin.exitsWith(1, "topic trim -before 6 t").stderr, "outside")
-	require.Contains(t, admin.runOnTerminal(1, "topic trim -before 4 t", "no\n"), "below 4")
+	require.Contains(t, admin.runOnTerminal(1, "topic trim -before 4 t", "no\n"), "deletes 4 records of topic t, before offset 4.\nQueues that have not finished them all: q.")
 	_, err := clustertest.Dial(t, c).Topic("t").WithID(99).Trim(t.Context(), 4)
 	require.Equal(t, apierr.ReasonTopicNotFound, apierr.ReasonOf(err))
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/logd-io/logd/internal/clients/jobrange"
 	"github.com/logd-io/logd/internal/wire/apiconf"
 	"github.com/logd-io/logd/internal/wire/topiclist"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -132,7 +133,7 @@ func (t *Topic) Set(ctx context.Context, s TopicSettings) (*logv1.Topic, error) 
 }
 
 // Preview checks the settings as Set does, but changes nothing. It returns the topic, whose field Preview says what
-// retention by age would delete.
+// retention would delete.
 func (t *Topic) Preview(ctx context.Context, s TopicSettings) (*logv1.Topic, error) {
 	req, err := s.request(t.name)
 	if err != nil {
@@ -163,6 +164,15 @@ func (t *Topic) SetRetention(ctx context.Context, age time.Duration) (*logv1.Top
 // same permission as Set. With a handle from [Topic.WithID], it is idempotent.
 func (t *Topic) Trim(ctx context.Context, before uint64) (*logv1.Topic, error) {
 	return t.client.topics.TrimTopic(ctx, &logv1.TrimTopicRequest{Topic: t.name, TopicId: t.id, Before: before})
+}
+
+// TrimTo is Trim for a Bound. AtTime and BeforeEnd(0) trim all partitions. Other bounds need the name of one partition.
+func (t *Topic) TrimTo(ctx context.Context, to Bound) (*logv1.Topic, error) {
+	move := jobrange.Move{Kind: jobrange.Trim, Topic: t.name, TopicID: t.id}
+	if err := move.Locate(ctx, jobrange.Over(t.client.Conn()), to.at); err != nil {
+		return nil, err
+	}
+	return t.client.topics.TrimTopic(ctx, move.TrimRequest())
 }
 
 // Delete deletes the topic with its records. It returns the remaining topic that holds the most

@@ -9,10 +9,9 @@ import (
 	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/internal/wire/topiclist"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
-	"github.com/logd-io/logd/pkg/apierr"
 )
 
-// Partition returns the queue in one partition of its topic. If the topic has several, the calls with offsets or keys need that.
+// Partition returns the queue in one partition of its topic. If the topic has several, the calls with offsets need that.
 func (q *Queue) Partition(partition uint32) *Queue {
 	return &Queue{q.client, record.PartitionName(record.BaseTopic(q.topic), int(partition)), q.name}
 }
@@ -36,27 +35,21 @@ func (q *Queue) EnsureAtTime(ctx context.Context, at time.Time, s *logv1.QueueSe
 
 // RewindToTime is [Queue.Rewind] to the first record from an append time on. It changes all partitions, or none.
 func (q *Queue) RewindToTime(ctx context.Context, at time.Time) (*logv1.Queue, error) {
-	offset, err := q.OffsetAt(ctx, at)
-	if apierr.ReasonOf(err) == apierr.ReasonPartitioned {
-		return q.client.jobs.Rewind(ctx, &logv1.RewindQueueRequest{Topic: q.topic, Queue: q.name, Time: appendTimeField(at)})
-	}
-	if err != nil {
+	move := jobrange.Move{Kind: jobrange.QueueRewind, Topic: q.topic, Name: q.name}
+	if err := move.Locate(ctx, jobrange.Over(q.client.Conn()), syntax.Start{Time: at}); err != nil {
 		return nil, err
 	}
-	return jobrange.Rewind(ctx, jobrange.Over(q.client.Conn()), q.topic, q.name, offset, false)
+	return q.client.jobs.Rewind(ctx, move.QueueRequest())
 }
 
 // PurgeBeforeTime is [Queue.PurgeBefore] for the jobs of all partitions that were appended before a time.
 func (q *Queue) PurgeBeforeTime(ctx context.Context, at time.Time) (uint64, error) {
-	offset, err := q.OffsetAt(ctx, at)
-	if apierr.ReasonOf(err) == apierr.ReasonPartitioned {
-		res, err := q.client.jobs.Purge(ctx, &logv1.PurgeQueueRequest{Topic: q.topic, Queue: q.name, Time: appendTimeField(at)})
-		return res.GetCount(), err
-	}
-	if err != nil {
+	move := jobrange.Move{Kind: jobrange.Purge, Topic: q.topic, Name: q.name}
+	if err := move.Locate(ctx, jobrange.Over(q.client.Conn()), syntax.Start{Time: at}); err != nil {
 		return 0, err
 	}
-	return q.PurgeBefore(ctx, offset)
+	res, err := q.client.jobs.Purge(ctx, move.PurgeRequest())
+	return res.GetCount(), err
 }
 
 func appendTimeField(at time.Time) *int64 { return new(jobrange.UnixNano(syntax.Start{Time: at})) }

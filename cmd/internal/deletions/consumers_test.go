@@ -256,11 +256,11 @@ func (w *world) rewind(t *topic, q *queue, to uint64) {
 // rewindToEarliest does what the command and the HTTP API do. It keeps all pinned jobs.
 func (w *world) rewindToEarliest(t *topic, q *queue) {
 	w.call("rewind to earliest", t.name+"/"+q.name, func(ctx context.Context, cl *client.Client) error {
-		earliest, err := jobrange.Locate(ctx, jobrange.Over(cl.Conn()), t.shown, syntax.Start{})
-		if err != nil {
+		move := jobrange.Move{Kind: jobrange.QueueRewind, Topic: t.shown, Name: q.name}
+		if _, err := move.Preview(ctx, jobrange.Over(cl.Conn()), syntax.Start{}); err != nil {
 			return err
 		}
-		_, err = jobrange.Rewind(ctx, jobrange.Over(cl.Conn()), t.shown, q.name, earliest.Offset, false)
+		_, err := logv1.NewJobsClient(cl.Conn()).Rewind(ctx, move.QueueRequest())
 		return err
 	}, func() {
 		for _, j := range q.jobs {

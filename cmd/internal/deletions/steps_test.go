@@ -36,7 +36,13 @@ var steps = []step{
 	})},
 	{2, func(w *world, _ *topic) { w.createTopic(pick(w, topicNames...), w.draw(topicChoices, 2)) }},
 	{1, (*world).deleteTopic},
-	{1, func(w *world, t *topic) { w.trim(t, w.anyOffset(t)) }},
+	{1, func(w *world, t *topic) {
+		if before := w.anyOffset(t); before < t.next() {
+			w.trim(t, before)
+		} else {
+			w.trimAll(t.base())
+		}
+	}},
 	{1, onLetters(func(w *world, t *topic) { w.trim(t, w.anyOffset(t)) })},
 	{2, func(w *world, t *topic) {
 		if len(t.records) > 0 {

@@ -121,6 +121,18 @@ func (w *world) trim(t *topic, before uint64) {
 	}, func() { w.noteTrim(t, before, trimmed) })
 }
 
+// trimAll follows: "A time or latest trims all partitions". A refusal in one partition must leave the others alone.
+func (w *world) trimAll(name string) {
+	w.call("trim all", name, func(ctx context.Context, cl *client.Client) error {
+		_, err := cl.Topic(name).TrimTo(ctx, client.BeforeEnd(0))
+		return err
+	}, func() {
+		for _, p := range w.partitionsOf(name) {
+			w.noteTrim(p, p.next(), trimmed)
+		}
+	})
+}
+
 func (w *world) noteTrim(t *topic, before uint64, c cause) {
 	if before > t.stable() {
 		w.violation("not refused", "a trim of %s passes the open record %d", t.name, t.stable())

@@ -7,13 +7,10 @@ import (
 	"fmt"
 	"iter"
 	"slices"
-	"time"
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/logd-io/logd/internal/base/syntax"
 	"github.com/logd-io/logd/internal/clients/cli"
-	"github.com/logd-io/logd/internal/clients/jobrange"
 	"github.com/logd-io/logd/internal/wire/topiclist"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
@@ -169,69 +166,4 @@ func (q Queue) RedriveAll(ctx context.Context, limit uint64) (uint64, error) {
 	defer leader.Close()
 	sent, err := leader.Topic(q.Topic).Queue(q.Name).RedriveDead(ctx, client.RedriveOptions{Limit: limit})
 	return sent.Total(), withCount(err, sent.Total())
-}
-
-// Locate returns the queue, and the offsets of a point. A command fixes the offset before it asks, so that it does
-// what the user has confirmed.
-func (q Queue) Locate(ctx context.Context, at syntax.Start) (state *logv1.Queue, _ jobrange.Point, _ error) {
-	err := q.atLeader(ctx, func(ctx context.Context, queue *client.Queue) (err error) {
-		state, err = queue.Describe(ctx)
-		return err
-	})
-	if err != nil {
-		return nil, jobrange.Point{}, err
-	}
-	point, err := LocateInTopic(ctx, q.Connect, q.Topic, at)
-	return state, point, err
-}
-
-// LocateTime replaces the offset of Locate if jobrange.NeedsTime says so. If a user has yet to confirm the topic's end, that is
-// the cluster's time, so that later jobs stay.
-func (q Queue) LocateTime(ctx context.Context, at syntax.Start, willAsk bool) (t time.Time, err error) {
-	err = q.Connect.ToLeader(ctx, func(ctx context.Context, leader *client.Client) (err error) {
-		call := jobrange.Over(leader.Conn())
-		if at.FromEnd && willAsk {
-			t, err = jobrange.Now(ctx, call, q.Topic)
-			return err
-		}
-		unixNano, err := jobrange.TimeOf(ctx, call, q.Topic, at)
-		t = time.Unix(0, unixNano)
-		return err
-	})
-	return t, err
-}
-
-// LocateRewindTime is LocateTime for a rewind. The cluster's time would lie beyond open records, so while the topic has any, its
-// end is left to the leader.
-func (q Queue) LocateRewindTime(ctx context.Context, at syntax.Start, willAsk bool) (time.Time, error) {
-	t, err := q.LocateTime(ctx, at, willAsk)
-	if err != nil || !at.FromEnd || !willAsk {
-		return t, err
-	}
-	err = q.Connect.ToLeader(ctx, func(ctx context.Context, leader *client.Client) error {
-		topic, err := leader.Topic(q.Topic).Describe(ctx)
-		if topic.GetUndecided() > 0 {
-			t = time.Unix(0, jobrange.UnixNano(at))
-		}
-		return err
-	})
-	return t, err
-}
-
-// LocateInTopic asks the leader for a point in a topic, as its queues see it.
-func LocateInTopic(ctx context.Context, connect *cli.Connect, topic string, at syntax.Start) (point jobrange.Point, err error) {
-	err = connect.ToLeader(ctx, func(ctx context.Context, leader *client.Client) (err error) {
-		point, err = jobrange.Locate(ctx, jobrange.Over(leader.Conn()), topic, at)
-		return err
-	})
-	return point, err
-}
-
-// Rewind restarts the queue at an offset from Locate. isExact says that the user has named that offset.
-func (q Queue) Rewind(ctx context.Context, offset uint64, isExact bool) (state *logv1.Queue, err error) {
-	err = q.Connect.ToLeader(ctx, func(ctx context.Context, leader *client.Client) (err error) {
-		state, err = jobrange.Rewind(ctx, jobrange.Over(leader.Conn()), q.Topic, q.Name, offset, isExact)
-		return err
-	})
-	return state, err
 }

@@ -28,16 +28,31 @@ func growthWarnings(t *logv1.Topic, s client.TopicSettings) []string {
 
 // sizeWarnings describes what a size deletes at once.
 func sizeWarnings(t *logv1.Topic, s client.TopicSettings) []string {
-	size := s.RetainSize
-	switch {
-	case size == nil || *size == 0 || t.GetBytes() <= *size:
-		return nil
-	case t.GetPartitions() > 1:
-		return []string{fmt.Sprintf("Topic %s has %s of records in %d partitions. Each partition permanently loses its oldest records beyond %s.",
-			t.GetName(), syntax.Size(t.GetBytes()), t.GetPartitions(), syntax.Size(*size))}
+	p := t.GetPreview()
+	if n := p.GetExcessRecords(); n > 0 {
+		return []string{fmt.Sprintf("A size of %s%s permanently deletes %s%d of the %d records of topic %s now, with %s.",
+			syntax.Size(p.GetRetainBytes()), eachPartition(t), upTo(p), n, apiconf.Records(t), t.GetName(), syntax.Size(p.GetExcessBytes()))}
 	}
-	return []string{fmt.Sprintf("Topic %s has %s of records. A size of %s permanently deletes about %s of them, oldest first.",
-		t.GetName(), syntax.Size(t.GetBytes()), syntax.Size(*size), syntax.Size(t.GetBytes()-*size))}
+	// The newest batch or unfinished jobs may keep the records for now.
+	if size := s.RetainSize; size != nil && *size > 0 && t.GetBytes() > *size && (t.GetPartitions() <= 1 || p.GetRetainBytes() == 0) {
+		return []string{fmt.Sprintf("Topic %s has %s of records. A size of %s%s will permanently delete the oldest ones beyond that.",
+			t.GetName(), syntax.Size(t.GetBytes()), syntax.Size(*size), eachPartition(t))}
+	}
+	return nil
+}
+
+func eachPartition(t *logv1.Topic) string {
+	if t.GetPartitions() > 1 {
+		return " for each partition"
+	}
+	return ""
+}
+
+func upTo(p *logv1.TopicPreview) string {
+	if p.GetAtMost() {
+		return "up to "
+	}
+	return ""
 }
 
 // appendOnlyWarnings warns even if nothing expires yet, since the topic was meant to keep its records forever.
@@ -59,10 +74,7 @@ func ageWarnings(t *logv1.Topic, s client.TopicSettings) (lines []string) {
 		period = "The cluster's retention period of "
 	}
 	period += syntax.Duration(time.Duration(p.GetRetainSeconds()) * time.Second)
-	var bound string
-	if p.GetAtMost() {
-		bound = "up to "
-	}
+	bound := upTo(p)
 	if n := p.GetRecords(); n > 0 {
 		lines = append(lines, fmt.Sprintf("%s permanently deletes %s%d of the %d records of topic %s now.", period, bound, n, apiconf.Records(t), t.GetName()))
 	}

@@ -18,3 +18,8 @@ func GroupReset(group, topic string, to syntax.Start, isDryRun bool) *logv1.Rese
 	}
 	return req
 }
+
+// LagAfter returns the lag of a group in one partition after a reset.
+func LagAfter(p *logv1.ResetPartition) uint64 {
+	return p.GetNext() - p.GetCommitted() - p.GetHeld() - p.GetHoles()
+}

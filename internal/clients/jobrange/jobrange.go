@@ -1,10 +1,9 @@
-// Package jobrange finds the offset for a purge, a rewind or a trim, for the Go client, the commands and the HTTP API.
+// Package jobrange finds the offsets for a purge, a rewind or a trim, for the Go client, the commands and the HTTP API.
 // A reader's search does not serve them: it stops at the topic's lowest offset, and pinned jobs lie below that.
 package jobrange
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"google.golang.org/grpc"
@@ -13,7 +12,6 @@ import (
 	"github.com/logd-io/logd/internal/base/syntax"
 	"github.com/logd-io/logd/internal/wire/apiconf"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
-	"github.com/logd-io/logd/pkg/apierr"
 )
 
 // Call makes a unary call to a proxy or the leader.
@@ -56,22 +54,3 @@ func Locate(ctx context.Context, call Call, topic string, at syntax.Start) (Poin
 	return Point{o.GetTopicId(), o.GetLowest(), o.GetNext(), offset, start, o.GetGaps()}, nil
 }
 
-// Rewind restarts a queue at an offset. If retention has passed an offset that came from a search, and so is not exact, the
-// queue restarts at the lowest one that it can read.
-func Rewind(ctx context.Context, call Call, topic, queue string, offset uint64, isExact bool) (*logv1.Queue, error) {
-	q := new(logv1.Queue)
-	err := call(ctx, logv1.Jobs_Rewind_FullMethodName, &logv1.RewindQueueRequest{Topic: topic, Queue: queue, Offset: &offset}, q)
-	if !isExact && isBelowLowest(err, offset) {
-		err = call(ctx, logv1.Jobs_Rewind_FullMethodName, &logv1.RewindQueueRequest{Topic: topic, Queue: queue}, q)
-	}
-	return q, err
-}
-
-func isBelowLowest(err error, offset uint64) bool {
-	info, ok := apierr.From(err)
-	if !ok {
-		return false
-	}
-	outside, ok := errors.AsType[apierr.OutOfRange](info.Err())
-	return ok && offset < outside.Lowest
-}

@@ -40,7 +40,6 @@ func fixJobs(t *testing.T, p person) {
 
 	// A purge counts the jobs of every state but dead.
 	p.click("Purge…")
-	p.sees("4 scheduled", "4 delayed")
 	p.click("Purge 34 jobs")
 	p.sees("Cancelled 34 jobs.", "Dead 10")
 }
@@ -63,13 +62,13 @@ func manageAQueue(t *testing.T, p person) {
 	p.sees("Saved the settings")
 	require.EqualValues(t, 120_000, p.field(t, queue, "lease_ms"))
 
-	p.confirm(func() { p.click("Purge…") }, lag, "Purge 7 jobs", "7 ready")
+	p.confirm(func() { p.click("Purge…") }, lag, "Purge 7 jobs", "all unfinished jobs")
 	p.seesRows(0)
 	require.EqualValues(t, 0, lag())
 	p.confirm(func() { p.click("Redrive all dead…") }, lag, "Redrive all", "1 job will run again")
 	require.Equal(t, "ready", p.field(t, queue+"/jobs/0", "state"))
 
-	p.confirm(func() { p.click("Rewind…"); p.enter("Continue at", "3") }, lag, "Rewind", "run the 5 jobs", "offsets 0 to 2 will never run")
+	p.confirm(func() { p.click("Rewind…"); p.enter("Continue at", "3") }, lag, "Rewind", "run 5 finished jobs again", "drops 1 unfinished job")
 	p.seesRows(span(3, 7)...)
 	require.EqualValues(t, 5, lag())
 
@@ -92,7 +91,7 @@ func rewindACursor(t *testing.T, p person) {
 
 	p.click("Rewind…")
 	p.enter("Continue at", "4001")
-	p.sees("from 0 to 4000")
+	p.sees("its next record gets 4000")
 	p.enter("Continue at", "latest")
 	p.sees("skip 1,000 records")
 	p.click("Rewind")
@@ -133,7 +132,7 @@ func manageATopic(t *testing.T, p person) {
 	require.EqualValues(t, 1<<30, setting("retain_bytes")())
 
 	p.fill("Delete the records before", "4")
-	p.confirm(func() { p.click("Trim…") }, lowest, "Delete 4 records", "offsets 0 to 3", "cursor reader")
+	p.confirm(func() { p.click("Trim…") }, lowest, "Delete 4 records", "before offset 4", "cursor reader")
 	require.EqualValues(t, 4, lowest())
 
 	const confirmation = "Type the topic’s name to confirm"

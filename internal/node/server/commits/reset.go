@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/logd-io/logd/internal/node/authz"
 	"github.com/logd-io/logd/internal/replica/state/entry"
@@ -41,7 +42,7 @@ type move struct {
 // Reset moves a group's committed offsets. A dry run makes the same checks.
 func (svc *Resets) Reset(ctx context.Context, req *logv1.ResetGroupRequest) (*logv1.ResetGroupResponse, error) {
 	if req.GetTo() == nil {
-		return nil, apierr.Invalid{Field: "to", Why: "give offset, before_end or time_ms"}
+		return nil, apierr.Invalid{Field: "to", Why: "give offset, before_end, time_ms or offsets"}
 	}
 	name, err := svc.FindGroup(ctx, req.GetGroup())
 	id := record.GroupOfCursor(name)
@@ -59,6 +60,12 @@ func (svc *Resets) Reset(ctx context.Context, req *logv1.ResetGroupRequest) (*lo
 	if err != nil {
 		return nil, asNative(err)
 	}
+	if req.GetOffsets() != nil {
+		moves, err = chooseMoves(moves, req.GetOffsets().GetByPartition())
+		if err != nil {
+			return nil, err
+		}
+	}
 	if err := svc.locate(ctx, moves, req); err != nil {
 		return nil, err
 	}
@@ -74,7 +81,34 @@ func (svc *Resets) Reset(ctx context.Context, req *logv1.ResetGroupRequest) (*lo
 	for _, m := range moves {
 		resp.Partitions = append(resp.Partitions, svc.describeMove(m))
 	}
+	if req.GetDryRun() {
+		svc.countMoves(ctx, resp, moves)
+	}
 	return resp, nil
+}
+
+// countTimeout is how long a dry run may read records to count them. The remaining offsets then count as records.
+const countTimeout = 2 * time.Second
+
+// countMoves sets how many records the group skips, and how many it gets again.
+func (svc *Resets) countMoves(ctx context.Context, resp *logv1.ResetGroupResponse, moves []*move) {
+	ctx, cancel := context.WithTimeout(ctx, countTimeout)
+	defer cancel()
+	for _, m := range moves {
+		t, err := svc.Catalog.Find(m.row)
+		if err != nil || m.cursor == nil {
+			continue
+		}
+		extent, _ := svc.Catalog.Space.Extent(t) // after an error, the estimate serves
+		from, to := max(m.cursor.Next, extent.Lowest), max(record.Offset(m.to), extent.Lowest)
+		count, isBound := svc.Catalog.Records.Count(ctx, t, min(from, to), max(from, to))
+		if from < to {
+			resp.Skipped += count
+		} else {
+			resp.Repeated += count
+		}
+		resp.AtMost = resp.AtMost || isBound
+	}
 }
 
 func (svc *Resets) describeMove(m *move) *logv1.ResetPartition {

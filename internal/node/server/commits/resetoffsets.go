@@ -13,6 +13,22 @@ import (
 // wantsLowest is the timestamp with which ListOffsets returns the start of a partition.
 const wantsLowest = -2
 
+// chooseMoves returns the moves of the partitions that have an offset, with that as their target.
+func chooseMoves(moves []*move, offsets map[string]uint64) (chosen []*move, _ error) {
+	for _, m := range moves {
+		topic, partition, _ := record.SplitPartition(m.row)
+		if offset, ok := offsets[record.PartitionName(topic, partition)]; ok {
+			m.to = offset
+			chosen = append(chosen, m)
+		}
+	}
+	if len(chosen) == 0 || len(chosen) < len(offsets) {
+		return nil, apierr.Invalid{Field: "offsets", Why: fmt.Sprintf(
+			"only %d of the %d names are partitions that this reset covers; write them like orders:0, and give the topic of the dry run", len(chosen), len(offsets))}
+	}
+	return chosen, nil
+}
+
 // locate sets the targets of a reset's moves. It keeps each inside its partition, as Kafka's tool does.
 func (svc *Resets) locate(ctx context.Context, moves []*move, req *logv1.ResetGroupRequest) error {
 	timestamp := int64(wantsLowest)
@@ -34,6 +50,8 @@ func (svc *Resets) locate(ctx context.Context, moves []*move, req *logv1.ResetGr
 		switch to := req.GetTo().(type) {
 		case *logv1.ResetGroupRequest_Offset:
 			m.to = min(max(to.Offset, first), m.next)
+		case *logv1.ResetGroupRequest_Offsets:
+			m.to = min(max(m.to, first), m.next)
 		case *logv1.ResetGroupRequest_BeforeEnd:
 			t, _ := svc.Catalog.Find(m.row) // the commit refuses a missing partition
 			last, err := svc.Catalog.Records.Last(ctx, t, to.BeforeEnd)

@@ -179,27 +179,37 @@ func (s *Service) RedriveJobs(ctx context.Context, req *logv1.RedriveJobsRequest
 	return s.changeJobs(ctx, s.permitWhole, name, func(dispatch.Caller) (uint64, error) { return redrive(ctx, name.Consumer) }, "all_dead", true)
 }
 
-// PurgeQueue cancels the unfinished jobs before an offset or a time.
+// PurgeQueue cancels the unfinished jobs before an offset, a time, or the offsets of a preview.
 func (s *Service) PurgeQueue(ctx context.Context, req *logv1.PurgeQueueRequest) (*logv1.ChangeJobsResponse, error) {
 	name := queueOf(req)
-	isWhole := name.isBare() && req.Before == nil
+	offsets := req.GetOffsets()
 	var details []any
 	switch {
-	case req.Time != nil && !isWhole:
-		return nil, apierr.Invalid{Field: "time", Why: "it needs the bare name of a topic with several partitions, and excludes before"}
+	case offsets != nil:
+		details = []any{"before", auditedOffsets(offsets)}
+	case req.Time != nil && req.Before != nil:
+		return nil, apierr.Invalid{Field: "time", Why: "it excludes before"}
 	case req.Time != nil:
 		details = []any{"append_time", req.GetTime()}
 	case req.Before != nil:
-		details = []any{"before", req.GetBefore()}
+		return s.changeJobs(ctx, s.permitOffsets, name, func(dispatch.Caller) (uint64, error) {
+			return s.Replica.Consumers().Purge(ctx, name.Consumer, (*record.Offset)(req.Before))
+		}, "before", req.GetBefore())
 	}
-	if isWhole {
-		return s.changeJobs(ctx, s.permitWhole, name, func(by dispatch.Caller) (uint64, error) {
-			return s.Replica.Consumers().PurgeAll(ctx, by, name.Consumer, req.Time)
-		}, details...)
-	}
-	return s.changeJobs(ctx, s.permitOffsets, name, func(dispatch.Caller) (uint64, error) {
-		return s.Replica.Consumers().Purge(ctx, name.Consumer, (*record.Offset)(req.Before))
+	return s.changeJobs(ctx, s.permitWhole, name, func(by dispatch.Caller) (uint64, error) {
+		if !name.isBare() {
+			return s.Replica.Consumers().PurgeOne(ctx, name.Consumer, req.Time, offsets...)
+		}
+		return s.Replica.Consumers().PurgeAll(ctx, by, name.Consumer, req.Time, offsets...)
 	}, details...)
+}
+
+// auditedOffsets returns the offsets of a preview for an audit line. One appears as a plain number.
+func auditedOffsets(offsets []uint64) any {
+	if len(offsets) == 1 {
+		return offsets[0]
+	}
+	return offsets
 }
 
 // permitOffsets is permitConsumer for a change by offsets. A leader that was just elected may have yet to apply a growth, and
@@ -217,9 +227,20 @@ func (s *Service) permitOffsets(ctx context.Context, name target, actions ...aut
 	return by, by.CheckPartition()
 }
 
-// RewindQueue restarts a queue at an offset.
+// rewind moves a cursor or a queue. offsets replace the time, which replaces offset.
+func (s *Service) rewind(ctx context.Context, name target, offset *uint64, unixNano *int64, offsets []uint64) (consumerState, error) {
+	switch {
+	case offsets != nil:
+		return s.changeConsumer(ctx, name, dispatch.Change{Op: entry.Rewind, Offsets: offsets}, "offset", auditedOffsets(offsets))
+	case unixNano != nil:
+		return s.changeConsumer(ctx, name, dispatch.Change{Op: entry.Rewind, Time: unixNano})
+	}
+	return s.changeConsumer(ctx, name, dispatch.Change{Op: entry.Rewind, Offset: (*record.Offset)(offset)})
+}
+
+// RewindQueue restarts a queue.
 func (s *Service) RewindQueue(ctx context.Context, req *logv1.RewindQueueRequest) (*logv1.Queue, error) {
-	c, err := s.changeConsumer(ctx, queueOf(req), dispatch.Change{Op: entry.Rewind, Offset: (*record.Offset)(req.Offset), Time: req.Time})
+	c, err := s.rewind(ctx, queueOf(req), req.Offset, req.Time, req.GetOffsets())
 	if err != nil {
 		return nil, err
 	}

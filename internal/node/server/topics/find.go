@@ -7,7 +7,6 @@ import (
 
 	"github.com/logd-io/logd/internal/node/server/call"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
-	"github.com/logd-io/logd/internal/replica/store/pack"
 	"github.com/logd-io/logd/internal/wire/apiconf"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -16,19 +15,22 @@ import (
 
 // GetJobOffsets handles Jobs.GetOffsets.
 func (s *Service) GetJobOffsets(ctx context.Context, req *logv1.TopicOffsetsRequest) (*logv1.TopicOffsetsResponse, error) {
-	_, row, err := s.permitAtLeader(ctx, req.GetTopic())
-	if err != nil {
+	if _, err := s.permitWholeAtLeader(ctx, req.GetTopic()); err != nil {
 		return nil, err
 	}
 	rows, described, err := s.describeNamed(ctx, req.GetTopic())
 	if err != nil {
 		return nil, err
 	}
-	if len(rows) > 1 { // it has just grown
-		return nil, &catalog.PartitionedError{Topic: row}
-	}
 	t := rows[0]
 	resp := &logv1.TopicOffsetsResponse{TopicId: t.ID, Lowest: described.GetLowest(), Next: described.GetNext(), Now: s.Clock().UnixNano()}
+	if req.GetPreview() != nil {
+		resp.Preview, err = s.previewMove(ctx, req.GetTopic(), rows, req.GetPreview())
+		return resp, err
+	}
+	if len(rows) > 1 {
+		return nil, &catalog.PartitionedError{Topic: t.Name}
+	}
 	if t.HasPins() {
 		resp.Lowest = uint64(t.Pins.From)
 	}
@@ -37,34 +39,36 @@ func (s *Service) GetJobOffsets(ctx context.Context, req *logv1.TopicOffsetsRequ
 		resp.Stable = new(uint64(t.ReadEnd()))
 	}
 	if req.GetLast() > 0 {
-		c, err := s.Catalog.Records.Last(ctx, t, req.GetLast())
+		at, err := s.offsetOfLast(ctx, t, record.Offset(resp.GetLowest()), req.GetLast())
 		if err != nil {
 			return nil, err
 		}
-		// The count goes on by offsets among the pinned jobs.
-		resp.AtLast = new(max(uint64(t.Gaps().Back(c.Offset, c.Left)), resp.GetLowest()))
+		resp.AtLast = new(uint64(at))
 	}
 	if req.Time == nil {
 		return resp, nil
 	}
-	at, err := pack.Await(ctx, pack.MaxWait, func() (record.Offset, error) { return s.Catalog.Records.OffsetAt(t.WithPins().NoWait(), req.GetTime()) })
-	if err != nil {
-		return nil, err
-	}
-	resp.AtTime = new(uint64(max(at, t.Pins.From))) // the files may still hold pins that a trim has dropped
-	return resp, nil
+	at, err := s.offsetAt(ctx, t.WithPins(), req.GetTime())
+	resp.AtTime = new(uint64(at))
+	return resp, err
 }
 
-// permitAtLeader is call.Caller.PermitPartition for a confirmed leader. Any other node may not know that the topic has grown.
+// permitAtLeader is permitWholeAtLeader for a call that needs one partition.
 func (s *Service) permitAtLeader(ctx context.Context, name string) (_ call.Caller, row string, _ error) {
-	by, err := call.CallerOf(ctx).Permit(name)
+	by, err := s.permitWholeAtLeader(ctx, name)
 	if err != nil {
-		return by, "", err
-	}
-	if err := s.Progress.ConfirmLeader(ctx); err != nil {
 		return by, "", err
 	}
 	return by.PermitPartition(name)
+}
+
+// permitWholeAtLeader is call.Caller.Permit for a confirmed leader. Any other node may not know that the topic has grown.
+func (s *Service) permitWholeAtLeader(ctx context.Context, name string) (call.Caller, error) {
+	by, err := call.CallerOf(ctx).Permit(name)
+	if err != nil {
+		return by, err
+	}
+	return by, s.Progress.ConfirmLeader(ctx)
 }
 
 // describeNamed returns the rows that a caller's name stands for, and their description.

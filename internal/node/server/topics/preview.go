@@ -20,7 +20,7 @@ import (
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
-// countTimeout is how long a preview looks up append times. What is left then counts as lost.
+// countTimeout is how long a preview looks up append times and counts records. What is left then counts as lost.
 const countTimeout = 2 * time.Second
 
 // preview handles a SetTopicRequest that has one.
@@ -66,8 +66,62 @@ func (s *Service) sumLosses(ctx context.Context, rows []catalog.Topic, next reco
 		sum.ScheduledJobs += p.ScheduledJobs
 		sum.AtMost = sum.AtMost || p.AtMost
 		sum.ClusterBytes = p.ClusterBytes
+		s.addExcess(ctx, sum, t, extent.Lowest, next)
 	}
 	return sum
+}
+
+// addExcess adds to p what a size deletes in one partition. It searches as retention does.
+func (s *Service) addExcess(ctx context.Context, p *logv1.TopicPreview, t catalog.Topic, lowest record.Offset, next record.TopicConfig) {
+	size := uint64(next.RetainSize)
+	keepsLess := isLowerLimit(t.Config.RetainSize, next.RetainSize) || t.Config.KeepUnfinished && !next.KeepUnfinished
+	if size == 0 || !keepsLess {
+		return
+	}
+	p.RetainBytes = size
+	t = t.NoWait()
+	search := s.Catalog.Space.FloorForSize
+	if next.KeepUnfinished {
+		search = s.Catalog.Space.FloorWithin
+	}
+	floor, searchErr := search(t, size)
+	end, offsetErr := s.Catalog.Records.OffsetFrom(t, floor)
+	isGuess := searchErr != nil || offsetErr != nil
+	if next.KeepUnfinished {
+		queues := s.frozenQueues(t)
+		limit := t.FloorLimit(queues, lowest)
+		// The floor frees nothing where it passes a job, so it may then rise further.
+		isGuess = isGuess || queues.Has(t.Pins.From, min(end, limit)) && t.Bytes > size
+		if isGuess || limit < end {
+			end = limit
+		}
+	} else if isGuess {
+		end = t.Next
+	}
+	records, isBound := s.Catalog.Records.Count(ctx, t, lowest, end)
+	if records == 0 {
+		return
+	}
+	// After an error, a size is 0.
+	all, _ := s.Catalog.Space.BytesFrom(t, t.Floor)
+	var kept uint64
+	if position, _, err := s.Catalog.Records.Locate(t, end); err == nil {
+		kept, _ = s.Catalog.Space.BytesFrom(t, position)
+	}
+	p.ExcessRecords += records
+	p.ExcessBytes += all - min(kept, all)
+	// With newest, the records that await compaction do not count towards the size.
+	p.AtMost = p.AtMost || isGuess || isBound || next.Keys == record.KeysNewest
+}
+
+// frozenQueues returns copies of the jobs of a partition's queues. The state machine keeps changing the originals.
+func (s *Service) frozenQueues(t catalog.Topic) (queues jobs.Tables) {
+	for _, q := range s.Catalog.Consumers.QueuesOf(t.Name) {
+		if q.Jobs != nil { // Raft may have restarted during the call, and replay entries from before the switch
+			queues = append(queues, q.Jobs.Clone())
+		}
+	}
+	return queues
 }
 
 // servesQueues reports whether any partition of a topic holds the jobs or the dead letters of a queue.
@@ -107,14 +161,7 @@ func (s *Service) countLosses(ctx context.Context, t catalog.Topic, lowest recor
 	if age == 0 || !keepsLess {
 		return p
 	}
-	var queues jobs.Tables
-	for _, q := range s.Catalog.Consumers.QueuesOf(t.Name) {
-		if q.Jobs == nil {
-			continue // Raft has restarted during the call, and replays entries from before the switch
-		}
-		// The state machine keeps changing the table while the count waits for lookups.
-		queues = append(queues, q.Jobs.Clone())
-	}
+	queues := s.frozenQueues(t)
 	e := expiry{catalog: s.Catalog, topic: t.NoWait(), lowest: lowest, age: age, now: s.Clock()}
 	end := e.firstKept(ctx)
 	if after.KeepsUnfinished() {
@@ -126,9 +173,9 @@ func (s *Service) countLosses(ctx context.Context, t catalog.Topic, lowest recor
 		}
 	}
 	p.RetainSeconds = uint64((age + time.Second - 1) / time.Second)
-	p.Records = t.Gaps().Count(lowest, end)
-	hasHolesOrPins := t.AllowsHoles() || after.SparesJobs() && queues.Has(lowest, end)
-	p.AtMost = e.hasGuessed || p.Records > 0 && hasHolesOrPins
+	var isBound bool
+	p.Records, isBound = s.Catalog.Records.Count(ctx, t, lowest, end)
+	p.AtMost = e.hasGuessed || isBound || p.Records > 0 && after.SparesJobs() && queues.Has(lowest, end)
 	return p
 }
 

@@ -146,23 +146,6 @@ func (s *Service) checkWaitingBlock(name string, block record.TopicConfig) error
 	return nil
 }
 
-// TrimTopic deletes a topic's oldest records.
-func (s *Service) TrimTopic(ctx context.Context, req *logv1.TrimTopicRequest) (*logv1.Topic, error) {
-	name := req.GetTopic()
-	by, row, err := s.permitAtLeader(ctx, name)
-	if err != nil {
-		return nil, err
-	}
-	if err := s.checkRemoval(ctx, name, "a trim"); err != nil {
-		return nil, err
-	}
-	by.Audit("topic", name, "before", req.GetBefore())
-	if err := s.Replica.TrimTopic(ctx, row, req.GetTopicId(), record.Offset(req.GetBefore())); err != nil {
-		return nil, err
-	}
-	return s.describeChanged(ctx, name)
-}
-
 // DeleteTopic deletes a topic. The response names the topic that holds most disk space, if the caller may
 // see that one.
 func (s *Service) DeleteTopic(ctx context.Context, req *logv1.DeleteTopicRequest) (*logv1.DeleteTopicResponse, error) {

@@ -2,10 +2,7 @@ package httpdoor
 
 import (
 	"context"
-	"net/http"
 
-	"github.com/logd-io/logd/internal/clients/jobrange"
-	"github.com/logd-io/logd/internal/clients/scan"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -41,25 +38,6 @@ func (cursorHandler) describe(ctx context.Context, x *exchange) error {
 
 func (cursorHandler) commit(ctx context.Context, x *exchange) error {
 	return callNoContent(ctx, x, logv1.Topics_Commit_FullMethodName, &logv1.CommitRequest{Topic: x.topic, Cursor: x.name(), Done: x.params.Get("done")})
-}
-
-func (cursorHandler) rewind(ctx context.Context, x *exchange) error {
-	to := x.params.start("to", "")
-	req := &logv1.RewindCursorRequest{Topic: x.topic, Cursor: x.name(), Offset: to.Offset}
-	if !to.Exact {
-		s, err := topicSource{x}.locate(ctx, scan.Query{From: to})
-		if jobrange.NeedsTime(err, to) {
-			req.Time = new(jobrange.UnixNano(to))
-		} else if err != nil {
-			return err
-		}
-		req.Offset = s.First
-	}
-	var resp logv1.Cursor
-	if err := x.backend.call(ctx, logv1.Topics_RewindCursor_FullMethodName, req, &resp); err != nil {
-		return err
-	}
-	return x.respond(http.StatusOK, cursorToJSON(&resp))
 }
 
 func (cursorHandler) delete(ctx context.Context, x *exchange) error {

@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"net/http"
+	"strings"
 
+	"github.com/logd-io/logd/internal/base/syntax"
 	"github.com/logd-io/logd/internal/clients/jobrange"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -56,6 +58,7 @@ type (
 		Next      uint64  `json:"next_offset"`
 		Held      uint64  `json:"held,omitempty"`
 		Holes     uint64  `json:"holes,omitempty"`
+		Lag       uint64  `json:"lag"`
 	}
 )
 
@@ -79,7 +82,7 @@ func groupPartitionToJSON(p *logv1.GroupPartition) groupPartitionJSON {
 }
 
 func resetPartitionToJSON(p *logv1.ResetPartition) resetPartitionJSON {
-	return resetPartitionJSON{p.GetTopic(), p.GetPartition(), p.Former, p.GetCommitted(), p.GetNext(), p.GetHeld(), p.GetHoles()}
+	return resetPartitionJSON{p.GetTopic(), p.GetPartition(), p.Former, p.GetCommitted(), p.GetNext(), p.GetHeld(), p.GetHoles(), jobrange.LagAfter(p)}
 }
 
 // groupHandler describes and resets Kafka's groups.
@@ -117,7 +120,17 @@ func (groupHandler) describe(ctx context.Context, x *exchange) error {
 }
 
 func (groupHandler) reset(ctx context.Context, x *exchange) error {
-	req := jobrange.GroupReset(x.name(), x.params.Get("topic"), x.params.start("to", ""), valueOr(x.params.flag("dry_run"), false))
+	var to syntax.Start
+	var offsets *map[string]uint64
+	if strings.HasPrefix(x.params.Get("to"), "{") {
+		offsets = param(&x.params, "to", `the offsets of a dry run, like {"orders:0":7}`, parseOffsets[map[string]uint64])
+	} else {
+		to = x.params.start("to", "")
+	}
+	req := jobrange.GroupReset(x.name(), x.params.Get("topic"), to, valueOr(x.params.flag("dry_run"), false))
+	if offsets != nil {
+		req.To = &logv1.ResetGroupRequest_Offsets{Offsets: &logv1.ResetOffsets{ByPartition: *offsets}}
+	}
 	var resp logv1.ResetGroupResponse
 	if err := x.backend.call(ctx, logv1.Groups_Reset_FullMethodName, req, &resp); err != nil {
 		return err
@@ -127,5 +140,11 @@ func (groupHandler) reset(ctx context.Context, x *exchange) error {
 		IsDryRun   bool                 `json:"dry_run"`
 		IsNew      bool                 `json:"is_new"`
 		Partitions []resetPartitionJSON `json:"partitions"`
-	}{resp.GetName(), req.GetDryRun(), resp.GetIsNew(), convertAll(resp.GetPartitions(), resetPartitionToJSON)})
+		Skipped    uint64               `json:"skipped,omitempty"`
+		Repeated   uint64               `json:"repeated,omitempty"`
+		AtMost     bool                 `json:"at_most,omitempty"`
+	}{
+		resp.GetName(), req.GetDryRun(), resp.GetIsNew(), convertAll(resp.GetPartitions(), resetPartitionToJSON),
+		resp.GetSkipped(), resp.GetRepeated(), resp.GetAtMost(),
+	})
 }

@@ -13,7 +13,6 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/logd-io/logd/internal/base/syntax"
 	"github.com/logd-io/logd/internal/clients/jobrange"
 	"github.com/logd-io/logd/internal/clients/scan"
 	"github.com/logd-io/logd/internal/wire/record"
@@ -132,10 +131,6 @@ func (h jobHandler) redrive(ctx context.Context, x *exchange) error {
 	return h.change(ctx, x, logv1.Jobs_Redrive_FullMethodName, req, req.GetOffsets())
 }
 
-func (h jobHandler) purge(ctx context.Context, x *exchange) error {
-	return h.change(ctx, x, logv1.Jobs_Purge_FullMethodName, &logv1.PurgeQueueRequest{Topic: x.topic, Queue: x.name(), Before: x.params.number("before")}, nil)
-}
-
 func (jobHandler) change(ctx context.Context, x *exchange, method string, req proto.Message, chosen []uint64) error {
 	var resp logv1.ChangeJobsResponse
 	if err := x.backend.call(ctx, method, req, &resp); err != nil {
@@ -156,43 +151,10 @@ func respondChanged(x *exchange, method string, changed uint64, chosen int) erro
 	return p
 }
 
-func (h jobHandler) rewind(ctx context.Context, x *exchange) error {
-	to := x.params.start("to", "")
-	q, err := h.rewindOne(ctx, x, to)
-	if jobrange.NeedsTime(err, to) {
-		q, err = h.rewindAll(ctx, x, to)
-	}
-	if err != nil {
-		return err
-	}
-	return x.respond(http.StatusOK, queueToJSON(q))
-}
-
-func (jobHandler) rewindOne(ctx context.Context, x *exchange, to syntax.Start) (*logv1.Queue, error) {
-	if !to.Exact {
-		if _, err := (topicSource{x}).locate(ctx, scan.Query{}); err != nil { // only a read gives the response its Logd-Position
-			return nil, err
-		}
-		point, err := jobrange.Locate(ctx, x.backend.call, x.topic, to)
-		if err != nil {
-			return nil, err
-		}
-		to.Offset = point.Start
-	}
-	return jobrange.Rewind(ctx, x.backend.call, x.topic, x.name(), to.Offset, to.Exact)
-}
-
-// rewindAll rewinds the queue in all partitions of its topic.
-func (jobHandler) rewindAll(ctx context.Context, x *exchange, to syntax.Start) (*logv1.Queue, error) {
-	at, err := jobrange.TimeOf(ctx, x.backend.call, x.topic, to)
-	if err != nil {
-		return nil, err
-	}
-	q := new(logv1.Queue)
-	return q, x.backend.call(ctx, logv1.Jobs_Rewind_FullMethodName, &logv1.RewindQueueRequest{Topic: x.topic, Queue: x.name(), Time: &at}, q)
-}
-
 func (jobHandler) locate(ctx context.Context, x *exchange) error {
+	if x.params.Has("for") || x.params.Has("name") {
+		return previewMove(ctx, x)
+	}
 	point, err := jobrange.Locate(ctx, x.backend.call, x.topic, x.params.start("at", ""))
 	if err != nil {
 		return err

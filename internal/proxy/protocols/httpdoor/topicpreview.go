@@ -14,6 +14,9 @@ type topicPreviewJSON struct {
 	ScheduledJobs uint64 `json:"scheduled_jobs"`
 	AtMost        bool   `json:"at_most"`
 	ClusterSize   uint64 `json:"cluster_bytes"`
+	RetainSize    uint64 `json:"retain_bytes,omitempty"`
+	ExcessRecords uint64 `json:"excess_records,omitempty"`
+	ExcessBytes   uint64 `json:"excess_bytes,omitempty"`
 	PinnedJobs    uint64 `json:"pinned_jobs,omitempty"`
 }
 
@@ -26,6 +29,7 @@ func (h topicHandler) preview(ctx context.Context, x *exchange) error {
 	p := resp.GetPreview()
 	out := topicPreviewJSON{
 		Retain: p.GetRetainSeconds(), Records: p.GetRecords(), ScheduledJobs: p.GetScheduledJobs(), AtMost: p.GetAtMost(), ClusterSize: p.GetClusterBytes(),
+		RetainSize: p.GetRetainBytes(), ExcessRecords: p.GetExcessRecords(), ExcessBytes: p.GetExcessBytes(),
 	}
 	if change.KeepUnfinished != nil && !change.GetKeepUnfinished() {
 		out.PinnedJobs = resp.GetPinnedJobs() // they lie below the floor, where the leader's counts end

@@ -147,19 +147,6 @@ func (h topicHandler) set(ctx context.Context, x *exchange) error {
 	return x.respond(http.StatusOK, topicToJSON(&resp))
 }
 
-func (topicHandler) trim(ctx context.Context, x *exchange) error {
-	before := x.params.number("before")
-	if before == nil {
-		x.params.refuse("before", "give the offset of the first record to keep")
-	}
-	req := &logv1.TrimTopicRequest{Topic: x.topic, Before: valueOr(before, 0), TopicId: valueOr(x.params.number("topic_id"), 0)}
-	var resp logv1.Topic
-	if err := x.backend.call(ctx, logv1.Topics_TrimTopic_FullMethodName, req, &resp); err != nil {
-		return err
-	}
-	return x.respond(http.StatusOK, topicToJSON(&resp))
-}
-
 func (topicHandler) delete(ctx context.Context, x *exchange) error {
 	if path, _, _ := strings.Cut(x.r.RequestURI, "?"); strings.HasSuffix(path, "/") { // clients make this path out of keys/..
 		return apierr.Invalid{Why: `to delete the topic, omit the slash at the end of the path; to delete the key "..", use /keys?key=..`}

@@ -1,7 +1,9 @@
 package dispatch
 
 import (
+	"cmp"
 	"context"
+	"math"
 	"time"
 
 	"github.com/logd-io/logd/internal/replica/state/entry"
@@ -17,8 +19,10 @@ type Change struct {
 	Offset      *record.Offset // where a new or rewound consumer begins; nil: at the lowest
 	QueueConfig record.QueueConfig
 	Fields      record.QueueFields // which fields of QueueConfig to apply
-	// Time is an append time that replaces Offset. Only ChangeAll takes it, and only for several partitions.
+	// Time is an append time that replaces Offset.
 	Time *int64
+	// Offsets replace both. They go by the numbers of the partitions, and one that is newer than the list gets 0.
+	Offsets []uint64
 
 	sparesOpen bool // Time places the consumer no further than the stable offset
 	isWhole    bool // it also covers the partitions that the topic gets while the entry is in flight
@@ -40,21 +44,26 @@ func (d *Dispatcher) Change(ctx context.Context, caller Caller, name record.Cons
 }
 
 func (t *term) changeOne(ctx context.Context, caller Caller, name record.Consumer, c Change) (*machine.Consumer, error) {
-	if c.Time != nil {
-		return nil, errTimeNeedsPartitions
-	}
-	if c.Fields&(record.SetsRateLimit|record.SetsRatePeriod|record.SetsRateBurst) != 0 {
-		release := t.holdQueue(name)
-		defer release()
-		// Without a receiver, the bucket would learn neither the old limit nor when it has changed.
-		t.noteRate(name)
-		defer t.noteRate(name)
-	}
+	defer t.watchRate(name, c)()
 	r, err := t.change(ctx, caller, name, c)
 	if err == nil && r.Consumer != nil {
 		t.searchBacklog(ctx, r.Consumer, 1) // Sweep does the rest
 	}
 	return r.Consumer, err
+}
+
+// watchRate tells a queue's token bucket of a change of its rate, until the caller calls end. Without a receiver, the bucket would
+// learn neither the old limit nor when it has changed.
+func (t *term) watchRate(name record.Consumer, c Change) (end func()) {
+	if c.Fields&(record.SetsRateLimit|record.SetsRatePeriod|record.SetsRateBurst) == 0 {
+		return func() {}
+	}
+	release := t.holdQueue(name)
+	t.noteRate(name)
+	return func() {
+		t.noteRate(name)
+		release()
+	}
 }
 
 // AllowImplicitQueues sets whether Receive creates a missing queue, which it does at first. Change always may.
@@ -135,7 +144,7 @@ func (t *term) change(ctx context.Context, caller Caller, name record.Consumer, 
 		// If the consumer is deleted meanwhile, an Ensure would create it again at offset 0.
 		change.Op = entry.Configure
 	case c.Op == entry.Ensure || c.Op == entry.Rewind && canRewind:
-		change.Next, err = t.startOffset(&r, c.Offset)
+		change.Next, err = t.findStart(ctx, &r, c)
 		if !name.Queue {
 			change.Clean = t.topics.KeysOf(r.Topic.ID).Clean
 		}
@@ -158,6 +167,34 @@ func (t *term) change(ctx context.Context, caller Caller, name record.Consumer, 
 		return r, refusal(name, machine.Moved)
 	}
 	return r, nil
+}
+
+// findStart returns where c puts a consumer in one partition. Only c.Offset is refused below the lowest offset, since retention may
+// just have passed any other point. The end is the stable offset, or the consumer would skip the records of a later commit.
+func (t *term) findStart(ctx context.Context, view *catalog.ConsumerView, c Change) (record.Offset, error) {
+	if c.isAtOffset() {
+		return t.startOffset(view, c.Offset)
+	}
+	lowest, err := t.startOffset(view, nil)
+	if err != nil {
+		return 0, err
+	}
+	offset, err := t.offsetIn(ctx, view.Topic, c)
+	isEnd := c.Offsets == nil && c.Time != nil && *c.Time == math.MaxInt64
+	if isEnd || c.sparesOpen {
+		offset = min(offset, view.Topic.ReadEnd())
+	}
+	return max(lowest, offset), err
+}
+
+func (c *Change) isAtOffset() bool { return c.Offset != nil && c.Time == nil && c.Offsets == nil }
+
+// offsetIn returns the offset that the Offsets or the Time of c mean in one partition, or 0 if c has neither.
+func (t *term) offsetIn(ctx context.Context, topic catalog.Topic, c Change) (record.Offset, error) {
+	if c.Offsets == nil {
+		return t.offsetAt(ctx, topic, *cmp.Or(c.Time, new(int64)))
+	}
+	return t.topics.OffsetOfPartition(topic, c.Offsets, c.isWhole)
 }
 
 // startOffset returns the offset at which a consumer of the topic begins: the given one, or the topic's lowest if it is

@@ -16,10 +16,6 @@ import (
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
-var errTimeNeedsPartitions = &record.InvalidError{
-	Field: "time", Why: "only the bare name of a topic with several partitions takes it; give an offset, which GetOffsets finds for a time",
-}
-
 // inPartition returns the consumer of one partition, for a name with a bare topic.
 func inPartition(name record.Consumer, partition int) record.Consumer {
 	name.Topic = record.RowName(name.Topic, partition)
@@ -106,6 +102,7 @@ func (t *term) checkRemoval(ctx context.Context, row record.Consumer) error {
 
 // changeRows commits a whole change, given the result of lookupAll.
 func (t *term) changeRows(ctx context.Context, caller Caller, name record.Consumer, c Change, views []catalog.ConsumerView) error {
+	defer t.watchRate(name, c)()
 	change, err := c.newEntry(caller, name, views[0].Topic.ID)
 	if err != nil {
 		return err
@@ -117,7 +114,7 @@ func (t *term) changeRows(ctx context.Context, caller Caller, name record.Consum
 	case c.Op == entry.Ensure && existing == len(views):
 		change.Op = entry.Configure
 	case c.Op != entry.Ensure && c.Op != entry.Rewind:
-	case c.Offset != nil:
+	case c.isAtOffset():
 		return &catalog.PartitionedError{Topic: name.Topic}
 	default:
 		starts, err := t.findStarts(ctx, name, views, c)
@@ -132,30 +129,20 @@ func (t *term) changeRows(ctx context.Context, caller Caller, name record.Consum
 	return cmp.Or(err, refusal(name, v))
 }
 
-// findStarts returns where a consumer begins in each partition: at the time of c, or else at the lowest offset. The end is
-// the stable offset, or the consumer would skip the records of a later commit.
+// findStarts is findStart for each partition.
 func (t *term) findStarts(ctx context.Context, name record.Consumer, views []catalog.ConsumerView, c Change) ([]entry.PartitionStart, error) {
 	last := partitionOf(views[len(views)-1].Topic.Name)
 	if err := inPartition(name, last).Check(); err != nil {
 		return nil, err
 	}
 	starts := make([]entry.PartitionStart, last+1)
-	return starts, inParallel(len(views), func(i int) error {
+	return starts, inParallel(len(views), func(i int) (err error) {
 		view := &views[i]
 		start := &starts[partitionOf(view.Topic.Name)]
 		if !name.Queue {
 			start.Clean = t.topics.KeysOf(view.Topic.ID).Clean
 		}
-		lowest, err := t.startOffset(view, nil)
-		if err != nil {
-			return err
-		}
-		at := *cmp.Or(c.Time, new(int64))
-		atTime, err := t.offsetAt(ctx, view.Topic, at)
-		if at == math.MaxInt64 || c.sparesOpen {
-			atTime = min(atTime, view.Topic.ReadEnd())
-		}
-		start.Next = max(lowest, atTime)
+		start.Next, err = t.findStart(ctx, view, c)
 		return err
 	})
 }

@@ -1,15 +1,12 @@
 package dispatch
 
 import (
-	"cmp"
 	"context"
-	"math"
 	"slices"
 	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/jobs"
 	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
@@ -87,37 +84,6 @@ func (d *Dispatcher) RedriveAllDead(ctx context.Context, name record.Consumer) (
 		return 0, err
 	}
 	return t.changeJobsOfAll(ctx, name, func(view *catalog.ConsumerView) (uint64, error) { return d.RedriveDead(ctx, view.Consumer.Consumer) })
-}
-
-// PurgeAll is Purge for each partition of a bare topic. It cancels the jobs that exist when it begins, or those that were appended
-// before a time. Only several partitions take a time.
-func (d *Dispatcher) PurgeAll(ctx context.Context, caller Caller, name record.Consumer, before *int64) (uint64, error) {
-	t, err := d.confirmLeadership(ctx, name)
-	if err != nil {
-		return 0, err
-	}
-	if before != nil && d.topics.Partitions(name.Topic) == 1 {
-		return 0, errTimeNeedsPartitions
-	}
-	views, err := t.lookupAll(ctx, name)
-	if existing := len(consumersIn(views)); 0 < existing && existing < len(views) {
-		// The next worker would otherwise create the missing queues at the lowest offset, and run their backlog.
-		create := Change{Op: entry.Ensure, Time: cmp.Or(before, new(int64(math.MaxInt64))), sparesOpen: true, isWhole: true}
-		err = t.changeRows(ctx, caller, name, create, views)
-	}
-	if err != nil {
-		return 0, err
-	}
-	return t.changeJobsOfAll(ctx, name, func(view *catalog.ConsumerView) (_ uint64, err error) {
-		end := view.Topic.Next
-		if before != nil {
-			end, err = t.offsetAt(ctx, view.Topic, *before)
-		}
-		if err != nil {
-			return 0, err
-		}
-		return d.Purge(ctx, view.Consumer.Consumer, &end)
-	})
 }
 
 // changeJobsOfAll calls change for each partition that has the queue, and adds up the results.

@@ -45,6 +45,33 @@ func (rs *Records) Last(ctx context.Context, t Topic, n uint64) (Countdown, erro
 	return c, err
 }
 
+// Count returns how many records t has in the offsets [from, to), of which from must be readable. Holes are no records, so it may
+// have to read. Once ctx has ended, or if records are unreadable or evicted, the other offsets count, and isBound is true. The same
+// holds for open records.
+func (rs *Records) Count(ctx context.Context, t Topic, from, to record.Offset) (count uint64, isBound bool) {
+	to = min(to, t.Next)
+	if from >= to {
+		return 0, false
+	}
+	t = t.with(pack.NoRequest)
+	c := Countdown{Offset: to, Left: math.MaxUint64}
+	err := rs.countDownTo(t, from, &c, new(0)) // this much needs no read
+	for errors.Is(err, ErrUnfinished) && ctx.Err() == nil {
+		err = rs.countDownTo(t, from, &c, new(countdownBytes))
+	}
+	var unknown uint64
+	if err != nil {
+		unknown = t.Gaps().Count(from, c.Offset)
+	}
+	for open := range t.Transactions.Open.From(c.Offset) {
+		if open.From >= to {
+			break
+		}
+		unknown += uint64(min(open.To, to) - max(open.From, c.Offset))
+	}
+	return math.MaxUint64 - c.Left + unknown, unknown > 0
+}
+
 // countWithin is CountDown, but takes the bytes that it reads from budget, and returns ErrUnfinished when that is spent.
 func (rs *Records) countWithin(t Topic, c *Countdown, budget *int) error {
 	if c.Left == 0 || c.Offset == 0 {

@@ -44,7 +44,7 @@ type Group struct {
 	// The generation or the epoch. Each rebalance raises it.
 	Generation  uint32 `protobuf:"varint,7,opt,name=generation,proto3" json:"generation,omitempty"`
 	MemberCount uint32 `protobuf:"varint,8,opt,name=member_count,json=memberCount,proto3" json:"member_count,omitempty"`
-	// The sum over all partitions with a committed offset.
+	// The sum over all partitions of the topics in which the group has a commit or an assignment.
 	Lag uint64 `protobuf:"varint,9,opt,name=lag,proto3" json:"lag,omitempty"`
 	// The same sum of GroupPartition.held.
 	Held          uint64 `protobuf:"varint,10,opt,name=held,proto3" json:"held,omitempty"`
@@ -319,12 +319,12 @@ func (x *GroupAssignment) GetPartitions() []uint32 {
 	return nil
 }
 
-// A GroupPartition has a committed offset, a member, or both.
+// A GroupPartition is a partition of a topic in which the group has a commit or an assignment.
 type GroupPartition struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Topic     string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	Partition uint32                 `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
-	// The offset at which the group continues. It is unset before the first commit, and the lag is then unknown.
+	// The offset at which the group continues. It is unset before the first commit, and all records then count as lag.
 	Committed *uint64 `protobuf:"varint,3,opt,name=committed,proto3,oneof" json:"committed,omitempty"`
 	// The offset that the partition's next record gets.
 	Next uint64 `protobuf:"varint,4,opt,name=next,proto3" json:"next,omitempty"`
@@ -434,7 +434,7 @@ type ListGroupsRequest struct {
 	Limit uint32 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
 	// Lists only groups whose id or name contains this text, ignoring case.
 	Contains string `protobuf:"bytes,3,opt,name=contains,proto3" json:"contains,omitempty"`
-	// Lists only groups with a commit or an assignment in this topic or partition. Their lag then covers only that.
+	// Lists only groups with a commit or an assignment in this topic, or in this partition's topic. Their lag then covers only what it names.
 	Topic         string `protobuf:"bytes,4,opt,name=topic,proto3" json:"topic,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -699,6 +699,7 @@ type ResetGroupRequest struct {
 	//	*ResetGroupRequest_Offset
 	//	*ResetGroupRequest_BeforeEnd
 	//	*ResetGroupRequest_TimeMs
+	//	*ResetGroupRequest_Offsets
 	To isResetGroupRequest_To `protobuf_oneof:"to"`
 	// Checks the call and returns the offsets, but changes nothing.
 	DryRun        bool `protobuf:"varint,6,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
@@ -784,6 +785,15 @@ func (x *ResetGroupRequest) GetTimeMs() int64 {
 	return 0
 }
 
+func (x *ResetGroupRequest) GetOffsets() *ResetOffsets {
+	if x != nil {
+		if x, ok := x.To.(*ResetGroupRequest_Offsets); ok {
+			return x.Offsets
+		}
+	}
+	return nil
+}
+
 func (x *ResetGroupRequest) GetDryRun() bool {
 	if x != nil {
 		return x.DryRun
@@ -810,11 +820,63 @@ type ResetGroupRequest_TimeMs struct {
 	TimeMs int64 `protobuf:"varint,5,opt,name=time_ms,json=timeMs,proto3,oneof"`
 }
 
+type ResetGroupRequest_Offsets struct {
+	// The offsets of a dry run. The group then skips no record that has come since, and the other partitions stay as they are.
+	Offsets *ResetOffsets `protobuf:"bytes,7,opt,name=offsets,proto3,oneof"`
+}
+
 func (*ResetGroupRequest_Offset) isResetGroupRequest_To() {}
 
 func (*ResetGroupRequest_BeforeEnd) isResetGroupRequest_To() {}
 
 func (*ResetGroupRequest_TimeMs) isResetGroupRequest_To() {}
+
+func (*ResetGroupRequest_Offsets) isResetGroupRequest_To() {}
+
+type ResetOffsets struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// By the names of partitions, like "orders:2".
+	ByPartition   map[string]uint64 `protobuf:"bytes,1,rep,name=by_partition,json=byPartition,proto3" json:"by_partition,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResetOffsets) Reset() {
+	*x = ResetOffsets{}
+	mi := &file_log_v1_groups_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResetOffsets) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResetOffsets) ProtoMessage() {}
+
+func (x *ResetOffsets) ProtoReflect() protoreflect.Message {
+	mi := &file_log_v1_groups_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResetOffsets.ProtoReflect.Descriptor instead.
+func (*ResetOffsets) Descriptor() ([]byte, []int) {
+	return file_log_v1_groups_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *ResetOffsets) GetByPartition() map[string]uint64 {
+	if x != nil {
+		return x.ByPartition
+	}
+	return nil
+}
 
 type ResetGroupResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -823,14 +885,19 @@ type ResetGroupResponse struct {
 	// The group did not exist before.
 	IsNew bool `protobuf:"varint,2,opt,name=is_new,json=isNew,proto3" json:"is_new,omitempty"`
 	// Sorted by topic and number.
-	Partitions    []*ResetPartition `protobuf:"bytes,3,rep,name=partitions,proto3" json:"partitions,omitempty"`
+	Partitions []*ResetPartition `protobuf:"bytes,3,rep,name=partitions,proto3" json:"partitions,omitempty"`
+	// Only in a dry run: how many records the group would skip, and how many it would get again. Partitions without a commit do not count.
+	Skipped  uint64 `protobuf:"varint,4,opt,name=skipped,proto3" json:"skipped,omitempty"`
+	Repeated uint64 `protobuf:"varint,5,opt,name=repeated,proto3" json:"repeated,omitempty"`
+	// Those two are upper bounds.
+	AtMost        bool `protobuf:"varint,6,opt,name=at_most,json=atMost,proto3" json:"at_most,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ResetGroupResponse) Reset() {
 	*x = ResetGroupResponse{}
-	mi := &file_log_v1_groups_proto_msgTypes[9]
+	mi := &file_log_v1_groups_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -842,7 +909,7 @@ func (x *ResetGroupResponse) String() string {
 func (*ResetGroupResponse) ProtoMessage() {}
 
 func (x *ResetGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_groups_proto_msgTypes[9]
+	mi := &file_log_v1_groups_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -855,7 +922,7 @@ func (x *ResetGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetGroupResponse.ProtoReflect.Descriptor instead.
 func (*ResetGroupResponse) Descriptor() ([]byte, []int) {
-	return file_log_v1_groups_proto_rawDescGZIP(), []int{9}
+	return file_log_v1_groups_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ResetGroupResponse) GetName() string {
@@ -879,6 +946,27 @@ func (x *ResetGroupResponse) GetPartitions() []*ResetPartition {
 	return nil
 }
 
+func (x *ResetGroupResponse) GetSkipped() uint64 {
+	if x != nil {
+		return x.Skipped
+	}
+	return 0
+}
+
+func (x *ResetGroupResponse) GetRepeated() uint64 {
+	if x != nil {
+		return x.Repeated
+	}
+	return 0
+}
+
+func (x *ResetGroupResponse) GetAtMost() bool {
+	if x != nil {
+		return x.AtMost
+	}
+	return false
+}
+
 // A ResetPartition is what a reset does in one partition.
 type ResetPartition struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -900,7 +988,7 @@ type ResetPartition struct {
 
 func (x *ResetPartition) Reset() {
 	*x = ResetPartition{}
-	mi := &file_log_v1_groups_proto_msgTypes[10]
+	mi := &file_log_v1_groups_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -912,7 +1000,7 @@ func (x *ResetPartition) String() string {
 func (*ResetPartition) ProtoMessage() {}
 
 func (x *ResetPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_groups_proto_msgTypes[10]
+	mi := &file_log_v1_groups_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -925,7 +1013,7 @@ func (x *ResetPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetPartition.ProtoReflect.Descriptor instead.
 func (*ResetPartition) Descriptor() ([]byte, []int) {
-	return file_log_v1_groups_proto_rawDescGZIP(), []int{10}
+	return file_log_v1_groups_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ResetPartition) GetTopic() string {
@@ -1041,22 +1129,31 @@ const file_log_v1_groups_proto_rawDesc = "" +
 	"\n" +
 	"partitions\x18\x03 \x03(\v2\x16.log.v1.GroupPartitionR\n" +
 	"partitions\x12\x12\n" +
-	"\x04more\x18\x04 \x01(\bR\x04more\"\xb4\x01\n" +
+	"\x04more\x18\x04 \x01(\bR\x04more\"\xe6\x01\n" +
 	"\x11ResetGroupRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
 	"\x05topic\x18\x02 \x01(\tR\x05topic\x12\x18\n" +
 	"\x06offset\x18\x03 \x01(\x04H\x00R\x06offset\x12\x1f\n" +
 	"\n" +
 	"before_end\x18\x04 \x01(\x04H\x00R\tbeforeEnd\x12\x19\n" +
-	"\atime_ms\x18\x05 \x01(\x03H\x00R\x06timeMs\x12\x17\n" +
+	"\atime_ms\x18\x05 \x01(\x03H\x00R\x06timeMs\x120\n" +
+	"\aoffsets\x18\a \x01(\v2\x14.log.v1.ResetOffsetsH\x00R\aoffsets\x12\x17\n" +
 	"\adry_run\x18\x06 \x01(\bR\x06dryRunB\x04\n" +
-	"\x02to\"w\n" +
+	"\x02to\"\x98\x01\n" +
+	"\fResetOffsets\x12H\n" +
+	"\fby_partition\x18\x01 \x03(\v2%.log.v1.ResetOffsets.ByPartitionEntryR\vbyPartition\x1a>\n" +
+	"\x10ByPartitionEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xc6\x01\n" +
 	"\x12ResetGroupResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x15\n" +
 	"\x06is_new\x18\x02 \x01(\bR\x05isNew\x126\n" +
 	"\n" +
 	"partitions\x18\x03 \x03(\v2\x16.log.v1.ResetPartitionR\n" +
-	"partitions\"\xc8\x01\n" +
+	"partitions\x12\x18\n" +
+	"\askipped\x18\x04 \x01(\x04R\askipped\x12\x1a\n" +
+	"\brepeated\x18\x05 \x01(\x04R\brepeated\x12\x17\n" +
+	"\aat_most\x18\x06 \x01(\bR\x06atMost\"\xc8\x01\n" +
 	"\x0eResetPartition\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x1b\n" +
@@ -1083,7 +1180,7 @@ func file_log_v1_groups_proto_rawDescGZIP() []byte {
 	return file_log_v1_groups_proto_rawDescData
 }
 
-var file_log_v1_groups_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_log_v1_groups_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_log_v1_groups_proto_goTypes = []any{
 	(*Group)(nil),                 // 0: log.v1.Group
 	(*GroupMember)(nil),           // 1: log.v1.GroupMember
@@ -1094,8 +1191,10 @@ var file_log_v1_groups_proto_goTypes = []any{
 	(*DescribeGroupRequest)(nil),  // 6: log.v1.DescribeGroupRequest
 	(*DescribeGroupResponse)(nil), // 7: log.v1.DescribeGroupResponse
 	(*ResetGroupRequest)(nil),     // 8: log.v1.ResetGroupRequest
-	(*ResetGroupResponse)(nil),    // 9: log.v1.ResetGroupResponse
-	(*ResetPartition)(nil),        // 10: log.v1.ResetPartition
+	(*ResetOffsets)(nil),          // 9: log.v1.ResetOffsets
+	(*ResetGroupResponse)(nil),    // 10: log.v1.ResetGroupResponse
+	(*ResetPartition)(nil),        // 11: log.v1.ResetPartition
+	nil,                           // 12: log.v1.ResetOffsets.ByPartitionEntry
 }
 var file_log_v1_groups_proto_depIdxs = []int32{
 	2,  // 0: log.v1.GroupMember.assignments:type_name -> log.v1.GroupAssignment
@@ -1103,18 +1202,20 @@ var file_log_v1_groups_proto_depIdxs = []int32{
 	0,  // 2: log.v1.DescribeGroupResponse.group:type_name -> log.v1.Group
 	1,  // 3: log.v1.DescribeGroupResponse.members:type_name -> log.v1.GroupMember
 	3,  // 4: log.v1.DescribeGroupResponse.partitions:type_name -> log.v1.GroupPartition
-	10, // 5: log.v1.ResetGroupResponse.partitions:type_name -> log.v1.ResetPartition
-	4,  // 6: log.v1.Groups.List:input_type -> log.v1.ListGroupsRequest
-	6,  // 7: log.v1.Groups.Describe:input_type -> log.v1.DescribeGroupRequest
-	8,  // 8: log.v1.Groups.Reset:input_type -> log.v1.ResetGroupRequest
-	5,  // 9: log.v1.Groups.List:output_type -> log.v1.ListGroupsResponse
-	7,  // 10: log.v1.Groups.Describe:output_type -> log.v1.DescribeGroupResponse
-	9,  // 11: log.v1.Groups.Reset:output_type -> log.v1.ResetGroupResponse
-	9,  // [9:12] is the sub-list for method output_type
-	6,  // [6:9] is the sub-list for method input_type
-	6,  // [6:6] is the sub-list for extension type_name
-	6,  // [6:6] is the sub-list for extension extendee
-	0,  // [0:6] is the sub-list for field type_name
+	9,  // 5: log.v1.ResetGroupRequest.offsets:type_name -> log.v1.ResetOffsets
+	12, // 6: log.v1.ResetOffsets.by_partition:type_name -> log.v1.ResetOffsets.ByPartitionEntry
+	11, // 7: log.v1.ResetGroupResponse.partitions:type_name -> log.v1.ResetPartition
+	4,  // 8: log.v1.Groups.List:input_type -> log.v1.ListGroupsRequest
+	6,  // 9: log.v1.Groups.Describe:input_type -> log.v1.DescribeGroupRequest
+	8,  // 10: log.v1.Groups.Reset:input_type -> log.v1.ResetGroupRequest
+	5,  // 11: log.v1.Groups.List:output_type -> log.v1.ListGroupsResponse
+	7,  // 12: log.v1.Groups.Describe:output_type -> log.v1.DescribeGroupResponse
+	10, // 13: log.v1.Groups.Reset:output_type -> log.v1.ResetGroupResponse
+	11, // [11:14] is the sub-list for method output_type
+	8,  // [8:11] is the sub-list for method input_type
+	8,  // [8:8] is the sub-list for extension type_name
+	8,  // [8:8] is the sub-list for extension extendee
+	0,  // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_log_v1_groups_proto_init() }
@@ -1127,15 +1228,16 @@ func file_log_v1_groups_proto_init() {
 		(*ResetGroupRequest_Offset)(nil),
 		(*ResetGroupRequest_BeforeEnd)(nil),
 		(*ResetGroupRequest_TimeMs)(nil),
+		(*ResetGroupRequest_Offsets)(nil),
 	}
-	file_log_v1_groups_proto_msgTypes[10].OneofWrappers = []any{}
+	file_log_v1_groups_proto_msgTypes[11].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_log_v1_groups_proto_rawDesc), len(file_log_v1_groups_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   11,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -611,7 +611,9 @@ type TopicOffsetsRequest struct {
 	Time  *int64 `protobuf:"varint,1,opt,name=time,proto3,oneof" json:"time,omitempty"`
 	Topic string `protobuf:"bytes,2,opt,name=topic,proto3" json:"topic,omitempty"`
 	// A number of records. If it is not 0, the response includes at_last.
-	Last          uint64 `protobuf:"varint,3,opt,name=last,proto3" json:"last,omitempty"`
+	Last uint64 `protobuf:"varint,3,opt,name=last,proto3" json:"last,omitempty"`
+	// Jobs.GetOffsets only, in place of time and last: preview a call. A bare name then covers all partitions.
+	Preview       *MoveRequest `protobuf:"bytes,4,opt,name=preview,proto3" json:"preview,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -667,6 +669,330 @@ func (x *TopicOffsetsRequest) GetLast() uint64 {
 	return 0
 }
 
+func (x *TopicOffsetsRequest) GetPreview() *MoveRequest {
+	if x != nil {
+		return x.Preview
+	}
+	return nil
+}
+
+// MoveRequest is a trim, a purge or a rewind to preview. Each of those moves an offset in all partitions that its name covers.
+type MoveRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Types that are valid to be assigned to Call:
+	//
+	//	*MoveRequest_Trim
+	//	*MoveRequest_RewindCursor
+	//	*MoveRequest_RewindQueue
+	//	*MoveRequest_PurgeQueue
+	Call isMoveRequest_Call `protobuf_oneof:"call"`
+	// Unset: the earliest record.
+	//
+	// Types that are valid to be assigned to To:
+	//
+	//	*MoveRequest_Offset
+	//	*MoveRequest_BeforeEnd
+	//	*MoveRequest_Time
+	//	*MoveRequest_Age
+	To isMoveRequest_To `protobuf_oneof:"to"`
+	// Find only the offsets. Counting may read records, for up to two seconds.
+	WithoutCounts bool `protobuf:"varint,9,opt,name=without_counts,json=withoutCounts,proto3" json:"without_counts,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MoveRequest) Reset() {
+	*x = MoveRequest{}
+	mi := &file_log_v1_topics_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MoveRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MoveRequest) ProtoMessage() {}
+
+func (x *MoveRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_log_v1_topics_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MoveRequest.ProtoReflect.Descriptor instead.
+func (*MoveRequest) Descriptor() ([]byte, []int) {
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *MoveRequest) GetCall() isMoveRequest_Call {
+	if x != nil {
+		return x.Call
+	}
+	return nil
+}
+
+func (x *MoveRequest) GetTrim() bool {
+	if x != nil {
+		if x, ok := x.Call.(*MoveRequest_Trim); ok {
+			return x.Trim
+		}
+	}
+	return false
+}
+
+func (x *MoveRequest) GetRewindCursor() string {
+	if x != nil {
+		if x, ok := x.Call.(*MoveRequest_RewindCursor); ok {
+			return x.RewindCursor
+		}
+	}
+	return ""
+}
+
+func (x *MoveRequest) GetRewindQueue() string {
+	if x != nil {
+		if x, ok := x.Call.(*MoveRequest_RewindQueue); ok {
+			return x.RewindQueue
+		}
+	}
+	return ""
+}
+
+func (x *MoveRequest) GetPurgeQueue() string {
+	if x != nil {
+		if x, ok := x.Call.(*MoveRequest_PurgeQueue); ok {
+			return x.PurgeQueue
+		}
+	}
+	return ""
+}
+
+func (x *MoveRequest) GetTo() isMoveRequest_To {
+	if x != nil {
+		return x.To
+	}
+	return nil
+}
+
+func (x *MoveRequest) GetOffset() uint64 {
+	if x != nil {
+		if x, ok := x.To.(*MoveRequest_Offset); ok {
+			return x.Offset
+		}
+	}
+	return 0
+}
+
+func (x *MoveRequest) GetBeforeEnd() uint64 {
+	if x != nil {
+		if x, ok := x.To.(*MoveRequest_BeforeEnd); ok {
+			return x.BeforeEnd
+		}
+	}
+	return 0
+}
+
+func (x *MoveRequest) GetTime() int64 {
+	if x != nil {
+		if x, ok := x.To.(*MoveRequest_Time); ok {
+			return x.Time
+		}
+	}
+	return 0
+}
+
+func (x *MoveRequest) GetAge() int64 {
+	if x != nil {
+		if x, ok := x.To.(*MoveRequest_Age); ok {
+			return x.Age
+		}
+	}
+	return 0
+}
+
+func (x *MoveRequest) GetWithoutCounts() bool {
+	if x != nil {
+		return x.WithoutCounts
+	}
+	return false
+}
+
+type isMoveRequest_Call interface {
+	isMoveRequest_Call()
+}
+
+type MoveRequest_Trim struct {
+	Trim bool `protobuf:"varint,1,opt,name=trim,proto3,oneof"`
+}
+
+type MoveRequest_RewindCursor struct {
+	// These three name the cursor or the queue.
+	RewindCursor string `protobuf:"bytes,2,opt,name=rewind_cursor,json=rewindCursor,proto3,oneof"`
+}
+
+type MoveRequest_RewindQueue struct {
+	RewindQueue string `protobuf:"bytes,3,opt,name=rewind_queue,json=rewindQueue,proto3,oneof"`
+}
+
+type MoveRequest_PurgeQueue struct {
+	PurgeQueue string `protobuf:"bytes,4,opt,name=purge_queue,json=purgeQueue,proto3,oneof"`
+}
+
+func (*MoveRequest_Trim) isMoveRequest_Call() {}
+
+func (*MoveRequest_RewindCursor) isMoveRequest_Call() {}
+
+func (*MoveRequest_RewindQueue) isMoveRequest_Call() {}
+
+func (*MoveRequest_PurgeQueue) isMoveRequest_Call() {}
+
+type isMoveRequest_To interface {
+	isMoveRequest_To()
+}
+
+type MoveRequest_Offset struct {
+	// It needs one partition.
+	Offset uint64 `protobuf:"varint,5,opt,name=offset,proto3,oneof"`
+}
+
+type MoveRequest_BeforeEnd struct {
+	// This many records before the end. Only 0, the end, suits several partitions.
+	BeforeEnd uint64 `protobuf:"varint,6,opt,name=before_end,json=beforeEnd,proto3,oneof"`
+}
+
+type MoveRequest_Time struct {
+	// An append time, in Unix nanoseconds.
+	Time int64 `protobuf:"varint,7,opt,name=time,proto3,oneof"`
+}
+
+type MoveRequest_Age struct {
+	// So many nanoseconds before the cluster's time.
+	Age int64 `protobuf:"varint,8,opt,name=age,proto3,oneof"`
+}
+
+func (*MoveRequest_Offset) isMoveRequest_To() {}
+
+func (*MoveRequest_BeforeEnd) isMoveRequest_To() {}
+
+func (*MoveRequest_Time) isMoveRequest_To() {}
+
+func (*MoveRequest_Age) isMoveRequest_To() {}
+
+// MovePreview says what a trim, a purge or a rewind would do now.
+type MovePreview struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The offset for each partition, by number. Put them into the call's field offsets, and it spares the records that come meanwhile.
+	Offsets []uint64 `protobuf:"varint,1,rep,packed,name=offsets,proto3" json:"offsets,omitempty"`
+	// The readable records that a trim deletes, the unread ones that a cursor skips, or the unfinished jobs that a queue drops.
+	Lost uint64 `protobuf:"varint,2,opt,name=lost,proto3" json:"lost,omitempty"`
+	// The records that a rewind delivers again, although they are finished.
+	Repeated uint64 `protobuf:"varint,3,opt,name=repeated,proto3" json:"repeated,omitempty"`
+	// The pinned jobs that a trim deletes, or that a queue's rewind keeps.
+	PinnedJobs uint64 `protobuf:"varint,4,opt,name=pinned_jobs,json=pinnedJobs,proto3" json:"pinned_jobs,omitempty"`
+	// The dead jobs that their queues forget.
+	DeadJobs uint64 `protobuf:"varint,5,opt,name=dead_jobs,json=deadJobs,proto3" json:"dead_jobs,omitempty"`
+	// The counts are upper bounds.
+	AtMost bool `protobuf:"varint,6,opt,name=at_most,json=atMost,proto3" json:"at_most,omitempty"`
+	// The cursors and the queues that have yet to finish some of the records of a trim. Each list is sorted, and has at most 100 names.
+	Cursors       []string `protobuf:"bytes,7,rep,name=cursors,proto3" json:"cursors,omitempty"`
+	Queues        []string `protobuf:"bytes,8,rep,name=queues,proto3" json:"queues,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MovePreview) Reset() {
+	*x = MovePreview{}
+	mi := &file_log_v1_topics_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MovePreview) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MovePreview) ProtoMessage() {}
+
+func (x *MovePreview) ProtoReflect() protoreflect.Message {
+	mi := &file_log_v1_topics_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MovePreview.ProtoReflect.Descriptor instead.
+func (*MovePreview) Descriptor() ([]byte, []int) {
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *MovePreview) GetOffsets() []uint64 {
+	if x != nil {
+		return x.Offsets
+	}
+	return nil
+}
+
+func (x *MovePreview) GetLost() uint64 {
+	if x != nil {
+		return x.Lost
+	}
+	return 0
+}
+
+func (x *MovePreview) GetRepeated() uint64 {
+	if x != nil {
+		return x.Repeated
+	}
+	return 0
+}
+
+func (x *MovePreview) GetPinnedJobs() uint64 {
+	if x != nil {
+		return x.PinnedJobs
+	}
+	return 0
+}
+
+func (x *MovePreview) GetDeadJobs() uint64 {
+	if x != nil {
+		return x.DeadJobs
+	}
+	return 0
+}
+
+func (x *MovePreview) GetAtMost() bool {
+	if x != nil {
+		return x.AtMost
+	}
+	return false
+}
+
+func (x *MovePreview) GetCursors() []string {
+	if x != nil {
+		return x.Cursors
+	}
+	return nil
+}
+
+func (x *MovePreview) GetQueues() []string {
+	if x != nil {
+		return x.Queues
+	}
+	return nil
+}
+
 type TopicOffsetsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The first offset that can be read.
@@ -693,14 +1019,16 @@ type TopicOffsetsResponse struct {
 	// records do not count.
 	AtLast *uint64 `protobuf:"varint,9,opt,name=at_last,json=atLast,proto3,oneof" json:"at_last,omitempty"`
 	// The ranges from lowest on that the partition has left out, since a restore or a failover may have lost their records.
-	Gaps          []*OffsetRange `protobuf:"bytes,10,rep,name=gaps,proto3" json:"gaps,omitempty"`
+	Gaps []*OffsetRange `protobuf:"bytes,10,rep,name=gaps,proto3" json:"gaps,omitempty"`
+	// It is set if the request has a preview. The only other fields are then topic_id, now, and the sums of lowest and next.
+	Preview       *MovePreview `protobuf:"bytes,11,opt,name=preview,proto3" json:"preview,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TopicOffsetsResponse) Reset() {
 	*x = TopicOffsetsResponse{}
-	mi := &file_log_v1_topics_proto_msgTypes[6]
+	mi := &file_log_v1_topics_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -712,7 +1040,7 @@ func (x *TopicOffsetsResponse) String() string {
 func (*TopicOffsetsResponse) ProtoMessage() {}
 
 func (x *TopicOffsetsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_topics_proto_msgTypes[6]
+	mi := &file_log_v1_topics_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -725,7 +1053,7 @@ func (x *TopicOffsetsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicOffsetsResponse.ProtoReflect.Descriptor instead.
 func (*TopicOffsetsResponse) Descriptor() ([]byte, []int) {
-	return file_log_v1_topics_proto_rawDescGZIP(), []int{6}
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *TopicOffsetsResponse) GetLowest() uint64 {
@@ -798,6 +1126,13 @@ func (x *TopicOffsetsResponse) GetGaps() []*OffsetRange {
 	return nil
 }
 
+func (x *TopicOffsetsResponse) GetPreview() *MovePreview {
+	if x != nil {
+		return x.Preview
+	}
+	return nil
+}
+
 type Topic struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -864,7 +1199,7 @@ type Topic struct {
 
 func (x *Topic) Reset() {
 	*x = Topic{}
-	mi := &file_log_v1_topics_proto_msgTypes[7]
+	mi := &file_log_v1_topics_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -876,7 +1211,7 @@ func (x *Topic) String() string {
 func (*Topic) ProtoMessage() {}
 
 func (x *Topic) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_topics_proto_msgTypes[7]
+	mi := &file_log_v1_topics_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -889,7 +1224,7 @@ func (x *Topic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Topic.ProtoReflect.Descriptor instead.
 func (*Topic) Descriptor() ([]byte, []int) {
-	return file_log_v1_topics_proto_rawDescGZIP(), []int{7}
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Topic) GetName() string {
@@ -1110,7 +1445,7 @@ type AgeRaise struct {
 
 func (x *AgeRaise) Reset() {
 	*x = AgeRaise{}
-	mi := &file_log_v1_topics_proto_msgTypes[8]
+	mi := &file_log_v1_topics_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1122,7 +1457,7 @@ func (x *AgeRaise) String() string {
 func (*AgeRaise) ProtoMessage() {}
 
 func (x *AgeRaise) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_topics_proto_msgTypes[8]
+	mi := &file_log_v1_topics_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1135,7 +1470,7 @@ func (x *AgeRaise) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AgeRaise.ProtoReflect.Descriptor instead.
 func (*AgeRaise) Descriptor() ([]byte, []int) {
-	return file_log_v1_topics_proto_rawDescGZIP(), []int{8}
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *AgeRaise) GetTime() int64 {
@@ -1159,11 +1494,11 @@ func (x *AgeRaise) GetNext() uint64 {
 	return 0
 }
 
-// TopicPreview says what retention by age would delete after a change, judging by the leader's
-// settings and clock. It leaves out sizes, compaction and the topic's pinned_jobs.
+// TopicPreview says what retention would delete after a change, judging by the leader's settings
+// and clock. It leaves out the cluster's size, compaction and the topic's pinned_jobs.
 type TopicPreview struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The retention period that would apply, which may be the cluster's. 0, as are the counts,
+	// The retention period that would apply, which may be the cluster's. 0, as are the next two counts,
 	// unless it is the topic's first, is shorter, or stops sparing unfinished jobs.
 	RetainSeconds uint64 `protobuf:"varint,1,opt,name=retain_seconds,json=retainSeconds,proto3" json:"retain_seconds,omitempty"`
 	// The readable records that are older than that.
@@ -1173,14 +1508,20 @@ type TopicPreview struct {
 	// The counts are upper bounds.
 	AtMost bool `protobuf:"varint,4,opt,name=at_most,json=atMost,proto3" json:"at_most,omitempty"`
 	// The cluster's retain.size, if the topic would lose its exemption from it.
-	ClusterBytes  uint64 `protobuf:"varint,5,opt,name=cluster_bytes,json=clusterBytes,proto3" json:"cluster_bytes,omitempty"`
+	ClusterBytes uint64 `protobuf:"varint,5,opt,name=cluster_bytes,json=clusterBytes,proto3" json:"cluster_bytes,omitempty"`
+	// The size of each partition that would apply. 0, as are the next two counts, unless it is the topic's first, is smaller, or
+	// stops sparing unfinished jobs.
+	RetainBytes uint64 `protobuf:"varint,6,opt,name=retain_bytes,json=retainBytes,proto3" json:"retain_bytes,omitempty"`
+	// The readable records that this size deletes, and their bytes. Some may also be older than the period.
+	ExcessRecords uint64 `protobuf:"varint,7,opt,name=excess_records,json=excessRecords,proto3" json:"excess_records,omitempty"`
+	ExcessBytes   uint64 `protobuf:"varint,8,opt,name=excess_bytes,json=excessBytes,proto3" json:"excess_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TopicPreview) Reset() {
 	*x = TopicPreview{}
-	mi := &file_log_v1_topics_proto_msgTypes[9]
+	mi := &file_log_v1_topics_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1192,7 +1533,7 @@ func (x *TopicPreview) String() string {
 func (*TopicPreview) ProtoMessage() {}
 
 func (x *TopicPreview) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_topics_proto_msgTypes[9]
+	mi := &file_log_v1_topics_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1205,7 +1546,7 @@ func (x *TopicPreview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicPreview.ProtoReflect.Descriptor instead.
 func (*TopicPreview) Descriptor() ([]byte, []int) {
-	return file_log_v1_topics_proto_rawDescGZIP(), []int{9}
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *TopicPreview) GetRetainSeconds() uint64 {
@@ -1243,6 +1584,27 @@ func (x *TopicPreview) GetClusterBytes() uint64 {
 	return 0
 }
 
+func (x *TopicPreview) GetRetainBytes() uint64 {
+	if x != nil {
+		return x.RetainBytes
+	}
+	return 0
+}
+
+func (x *TopicPreview) GetExcessRecords() uint64 {
+	if x != nil {
+		return x.ExcessRecords
+	}
+	return 0
+}
+
+func (x *TopicPreview) GetExcessBytes() uint64 {
+	if x != nil {
+		return x.ExcessBytes
+	}
+	return 0
+}
+
 type ListTopicsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Lists only names with this prefix.
@@ -1261,7 +1623,7 @@ type ListTopicsRequest struct {
 
 func (x *ListTopicsRequest) Reset() {
 	*x = ListTopicsRequest{}
-	mi := &file_log_v1_topics_proto_msgTypes[10]
+	mi := &file_log_v1_topics_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1273,7 +1635,7 @@ func (x *ListTopicsRequest) String() string {
 func (*ListTopicsRequest) ProtoMessage() {}
 
 func (x *ListTopicsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_topics_proto_msgTypes[10]
+	mi := &file_log_v1_topics_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1286,7 +1648,7 @@ func (x *ListTopicsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTopicsRequest.ProtoReflect.Descriptor instead.
 func (*ListTopicsRequest) Descriptor() ([]byte, []int) {
-	return file_log_v1_topics_proto_rawDescGZIP(), []int{10}
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ListTopicsRequest) GetPrefix() string {
@@ -1335,7 +1697,7 @@ type ListTopicsResponse struct {
 
 func (x *ListTopicsResponse) Reset() {
 	*x = ListTopicsResponse{}
-	mi := &file_log_v1_topics_proto_msgTypes[11]
+	mi := &file_log_v1_topics_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1347,7 +1709,7 @@ func (x *ListTopicsResponse) String() string {
 func (*ListTopicsResponse) ProtoMessage() {}
 
 func (x *ListTopicsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_topics_proto_msgTypes[11]
+	mi := &file_log_v1_topics_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1360,7 +1722,7 @@ func (x *ListTopicsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTopicsResponse.ProtoReflect.Descriptor instead.
 func (*ListTopicsResponse) Descriptor() ([]byte, []int) {
-	return file_log_v1_topics_proto_rawDescGZIP(), []int{11}
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ListTopicsResponse) GetTopics() []*Topic {
@@ -1399,7 +1761,7 @@ type CreateTopicRequest struct {
 
 func (x *CreateTopicRequest) Reset() {
 	*x = CreateTopicRequest{}
-	mi := &file_log_v1_topics_proto_msgTypes[12]
+	mi := &file_log_v1_topics_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1411,7 +1773,7 @@ func (x *CreateTopicRequest) String() string {
 func (*CreateTopicRequest) ProtoMessage() {}
 
 func (x *CreateTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_topics_proto_msgTypes[12]
+	mi := &file_log_v1_topics_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1424,7 +1786,7 @@ func (x *CreateTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTopicRequest.ProtoReflect.Descriptor instead.
 func (*CreateTopicRequest) Descriptor() ([]byte, []int) {
-	return file_log_v1_topics_proto_rawDescGZIP(), []int{12}
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *CreateTopicRequest) GetTopic() string {
@@ -1522,7 +1884,7 @@ type SetTopicRequest struct {
 
 func (x *SetTopicRequest) Reset() {
 	*x = SetTopicRequest{}
-	mi := &file_log_v1_topics_proto_msgTypes[13]
+	mi := &file_log_v1_topics_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1534,7 +1896,7 @@ func (x *SetTopicRequest) String() string {
 func (*SetTopicRequest) ProtoMessage() {}
 
 func (x *SetTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_topics_proto_msgTypes[13]
+	mi := &file_log_v1_topics_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1547,7 +1909,7 @@ func (x *SetTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTopicRequest.ProtoReflect.Descriptor instead.
 func (*SetTopicRequest) Descriptor() ([]byte, []int) {
-	return file_log_v1_topics_proto_rawDescGZIP(), []int{13}
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *SetTopicRequest) GetTopic() string {
@@ -1645,7 +2007,7 @@ type TopicChange struct {
 
 func (x *TopicChange) Reset() {
 	*x = TopicChange{}
-	mi := &file_log_v1_topics_proto_msgTypes[14]
+	mi := &file_log_v1_topics_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1657,7 +2019,7 @@ func (x *TopicChange) String() string {
 func (*TopicChange) ProtoMessage() {}
 
 func (x *TopicChange) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_topics_proto_msgTypes[14]
+	mi := &file_log_v1_topics_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1670,7 +2032,7 @@ func (x *TopicChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicChange.ProtoReflect.Descriptor instead.
 func (*TopicChange) Descriptor() ([]byte, []int) {
-	return file_log_v1_topics_proto_rawDescGZIP(), []int{14}
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *TopicChange) GetRetainSeconds() uint64 {
@@ -1740,17 +2102,22 @@ type TrimTopicRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	// The offset of the first record to keep. Beyond the topic's next offset it gets OUT_OF_RANGE.
-	// Pinned jobs below it are deleted too, even if it is the topic's lowest offset.
+	// Pinned jobs below it are deleted too, even if it is the topic's lowest offset. It needs one partition.
 	Before uint64 `protobuf:"varint,2,opt,name=before,proto3" json:"before,omitempty"`
 	// If not 0, the topic must have this id. That makes the call idempotent.
-	TopicId       uint64 `protobuf:"varint,3,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	TopicId uint64 `protobuf:"varint,3,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	// It replaces before. Each partition keeps its records from this append time on, in Unix nanoseconds, so the largest number
+	// deletes all. Pinned jobs go only with a readable record, or with that number.
+	Time *int64 `protobuf:"varint,4,opt,name=time,proto3,oneof" json:"time,omitempty"`
+	// The offsets of a preview from Jobs.GetOffsets, one for each partition. They replace before and time.
+	Offsets       []uint64 `protobuf:"varint,5,rep,packed,name=offsets,proto3" json:"offsets,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TrimTopicRequest) Reset() {
 	*x = TrimTopicRequest{}
-	mi := &file_log_v1_topics_proto_msgTypes[15]
+	mi := &file_log_v1_topics_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1762,7 +2129,7 @@ func (x *TrimTopicRequest) String() string {
 func (*TrimTopicRequest) ProtoMessage() {}
 
 func (x *TrimTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_topics_proto_msgTypes[15]
+	mi := &file_log_v1_topics_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1775,7 +2142,7 @@ func (x *TrimTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrimTopicRequest.ProtoReflect.Descriptor instead.
 func (*TrimTopicRequest) Descriptor() ([]byte, []int) {
-	return file_log_v1_topics_proto_rawDescGZIP(), []int{15}
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *TrimTopicRequest) GetTopic() string {
@@ -1799,6 +2166,20 @@ func (x *TrimTopicRequest) GetTopicId() uint64 {
 	return 0
 }
 
+func (x *TrimTopicRequest) GetTime() int64 {
+	if x != nil && x.Time != nil {
+		return *x.Time
+	}
+	return 0
+}
+
+func (x *TrimTopicRequest) GetOffsets() []uint64 {
+	if x != nil {
+		return x.Offsets
+	}
+	return nil
+}
+
 type DeleteTopicRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
@@ -1811,7 +2192,7 @@ type DeleteTopicRequest struct {
 
 func (x *DeleteTopicRequest) Reset() {
 	*x = DeleteTopicRequest{}
-	mi := &file_log_v1_topics_proto_msgTypes[16]
+	mi := &file_log_v1_topics_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1823,7 +2204,7 @@ func (x *DeleteTopicRequest) String() string {
 func (*DeleteTopicRequest) ProtoMessage() {}
 
 func (x *DeleteTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_topics_proto_msgTypes[16]
+	mi := &file_log_v1_topics_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1836,7 +2217,7 @@ func (x *DeleteTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTopicRequest.ProtoReflect.Descriptor instead.
 func (*DeleteTopicRequest) Descriptor() ([]byte, []int) {
-	return file_log_v1_topics_proto_rawDescGZIP(), []int{16}
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *DeleteTopicRequest) GetTopic() string {
@@ -1863,7 +2244,7 @@ type DeleteTopicResponse struct {
 
 func (x *DeleteTopicResponse) Reset() {
 	*x = DeleteTopicResponse{}
-	mi := &file_log_v1_topics_proto_msgTypes[17]
+	mi := &file_log_v1_topics_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1875,7 +2256,7 @@ func (x *DeleteTopicResponse) String() string {
 func (*DeleteTopicResponse) ProtoMessage() {}
 
 func (x *DeleteTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_topics_proto_msgTypes[17]
+	mi := &file_log_v1_topics_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1888,7 +2269,7 @@ func (x *DeleteTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTopicResponse.ProtoReflect.Descriptor instead.
 func (*DeleteTopicResponse) Descriptor() ([]byte, []int) {
-	return file_log_v1_topics_proto_rawDescGZIP(), []int{17}
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *DeleteTopicResponse) GetHoldsMost() *Topic {
@@ -1923,7 +2304,7 @@ type EraseRequest struct {
 
 func (x *EraseRequest) Reset() {
 	*x = EraseRequest{}
-	mi := &file_log_v1_topics_proto_msgTypes[18]
+	mi := &file_log_v1_topics_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1935,7 +2316,7 @@ func (x *EraseRequest) String() string {
 func (*EraseRequest) ProtoMessage() {}
 
 func (x *EraseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_topics_proto_msgTypes[18]
+	mi := &file_log_v1_topics_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1948,7 +2329,7 @@ func (x *EraseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EraseRequest.ProtoReflect.Descriptor instead.
 func (*EraseRequest) Descriptor() ([]byte, []int) {
-	return file_log_v1_topics_proto_rawDescGZIP(), []int{18}
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *EraseRequest) GetTopic() string {
@@ -2019,7 +2400,7 @@ type OffsetRange struct {
 
 func (x *OffsetRange) Reset() {
 	*x = OffsetRange{}
-	mi := &file_log_v1_topics_proto_msgTypes[19]
+	mi := &file_log_v1_topics_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2031,7 +2412,7 @@ func (x *OffsetRange) String() string {
 func (*OffsetRange) ProtoMessage() {}
 
 func (x *OffsetRange) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_topics_proto_msgTypes[19]
+	mi := &file_log_v1_topics_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2044,7 +2425,7 @@ func (x *OffsetRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OffsetRange.ProtoReflect.Descriptor instead.
 func (*OffsetRange) Descriptor() ([]byte, []int) {
-	return file_log_v1_topics_proto_rawDescGZIP(), []int{19}
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *OffsetRange) GetFirst() uint64 {
@@ -2081,7 +2462,7 @@ type EraseResponse struct {
 
 func (x *EraseResponse) Reset() {
 	*x = EraseResponse{}
-	mi := &file_log_v1_topics_proto_msgTypes[20]
+	mi := &file_log_v1_topics_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2093,7 +2474,7 @@ func (x *EraseResponse) String() string {
 func (*EraseResponse) ProtoMessage() {}
 
 func (x *EraseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_topics_proto_msgTypes[20]
+	mi := &file_log_v1_topics_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2106,7 +2487,7 @@ func (x *EraseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EraseResponse.ProtoReflect.Descriptor instead.
 func (*EraseResponse) Descriptor() ([]byte, []int) {
-	return file_log_v1_topics_proto_rawDescGZIP(), []int{20}
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *EraseResponse) GetErasureId() uint64 {
@@ -2169,7 +2550,7 @@ type ErasedRecords struct {
 
 func (x *ErasedRecords) Reset() {
 	*x = ErasedRecords{}
-	mi := &file_log_v1_topics_proto_msgTypes[21]
+	mi := &file_log_v1_topics_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2181,7 +2562,7 @@ func (x *ErasedRecords) String() string {
 func (*ErasedRecords) ProtoMessage() {}
 
 func (x *ErasedRecords) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_topics_proto_msgTypes[21]
+	mi := &file_log_v1_topics_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2194,7 +2575,7 @@ func (x *ErasedRecords) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErasedRecords.ProtoReflect.Descriptor instead.
 func (*ErasedRecords) Descriptor() ([]byte, []int) {
-	return file_log_v1_topics_proto_rawDescGZIP(), []int{21}
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ErasedRecords) GetTopic() string {
@@ -2252,7 +2633,7 @@ type GetErasureRequest struct {
 
 func (x *GetErasureRequest) Reset() {
 	*x = GetErasureRequest{}
-	mi := &file_log_v1_topics_proto_msgTypes[22]
+	mi := &file_log_v1_topics_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2264,7 +2645,7 @@ func (x *GetErasureRequest) String() string {
 func (*GetErasureRequest) ProtoMessage() {}
 
 func (x *GetErasureRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_topics_proto_msgTypes[22]
+	mi := &file_log_v1_topics_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2277,7 +2658,7 @@ func (x *GetErasureRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetErasureRequest.ProtoReflect.Descriptor instead.
 func (*GetErasureRequest) Descriptor() ([]byte, []int) {
-	return file_log_v1_topics_proto_rawDescGZIP(), []int{22}
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *GetErasureRequest) GetErasureId() uint64 {
@@ -2317,7 +2698,7 @@ type GetErasureResponse struct {
 
 func (x *GetErasureResponse) Reset() {
 	*x = GetErasureResponse{}
-	mi := &file_log_v1_topics_proto_msgTypes[23]
+	mi := &file_log_v1_topics_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2329,7 +2710,7 @@ func (x *GetErasureResponse) String() string {
 func (*GetErasureResponse) ProtoMessage() {}
 
 func (x *GetErasureResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_topics_proto_msgTypes[23]
+	mi := &file_log_v1_topics_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2342,7 +2723,7 @@ func (x *GetErasureResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetErasureResponse.ProtoReflect.Descriptor instead.
 func (*GetErasureResponse) Descriptor() ([]byte, []int) {
-	return file_log_v1_topics_proto_rawDescGZIP(), []int{23}
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *GetErasureResponse) GetDone() bool {
@@ -2391,7 +2772,7 @@ type DeadLetters struct {
 
 func (x *DeadLetters) Reset() {
 	*x = DeadLetters{}
-	mi := &file_log_v1_topics_proto_msgTypes[24]
+	mi := &file_log_v1_topics_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2403,7 +2784,7 @@ func (x *DeadLetters) String() string {
 func (*DeadLetters) ProtoMessage() {}
 
 func (x *DeadLetters) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_topics_proto_msgTypes[24]
+	mi := &file_log_v1_topics_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2416,7 +2797,7 @@ func (x *DeadLetters) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetters.ProtoReflect.Descriptor instead.
 func (*DeadLetters) Descriptor() ([]byte, []int) {
-	return file_log_v1_topics_proto_rawDescGZIP(), []int{24}
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *DeadLetters) GetTopics() []string {
@@ -2462,7 +2843,7 @@ type PendingMember struct {
 
 func (x *PendingMember) Reset() {
 	*x = PendingMember{}
-	mi := &file_log_v1_topics_proto_msgTypes[25]
+	mi := &file_log_v1_topics_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2474,7 +2855,7 @@ func (x *PendingMember) String() string {
 func (*PendingMember) ProtoMessage() {}
 
 func (x *PendingMember) ProtoReflect() protoreflect.Message {
-	mi := &file_log_v1_topics_proto_msgTypes[25]
+	mi := &file_log_v1_topics_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2487,7 +2868,7 @@ func (x *PendingMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PendingMember.ProtoReflect.Descriptor instead.
 func (*PendingMember) Descriptor() ([]byte, []int) {
-	return file_log_v1_topics_proto_rawDescGZIP(), []int{25}
+	return file_log_v1_topics_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *PendingMember) GetNodeId() string {
@@ -2566,12 +2947,37 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"\x12with_large_batches\x18\x11 \x01(\bR\x10withLargeBatches\x12\x1f\n" +
 	"\vmax_records\x18\x12 \x01(\rR\n" +
 	"maxRecordsB\x0f\n" +
-	"\r_clean_offset\"a\n" +
+	"\r_clean_offset\"\x90\x01\n" +
 	"\x13TopicOffsetsRequest\x12\x17\n" +
 	"\x04time\x18\x01 \x01(\x03H\x00R\x04time\x88\x01\x01\x12\x14\n" +
 	"\x05topic\x18\x02 \x01(\tR\x05topic\x12\x12\n" +
-	"\x04last\x18\x03 \x01(\x04R\x04lastB\a\n" +
-	"\x05_time\"\xe7\x02\n" +
+	"\x04last\x18\x03 \x01(\x04R\x04last\x12-\n" +
+	"\apreview\x18\x04 \x01(\v2\x13.log.v1.MoveRequestR\apreviewB\a\n" +
+	"\x05_time\"\xac\x02\n" +
+	"\vMoveRequest\x12\x14\n" +
+	"\x04trim\x18\x01 \x01(\bH\x00R\x04trim\x12%\n" +
+	"\rrewind_cursor\x18\x02 \x01(\tH\x00R\frewindCursor\x12#\n" +
+	"\frewind_queue\x18\x03 \x01(\tH\x00R\vrewindQueue\x12!\n" +
+	"\vpurge_queue\x18\x04 \x01(\tH\x00R\n" +
+	"purgeQueue\x12\x18\n" +
+	"\x06offset\x18\x05 \x01(\x04H\x01R\x06offset\x12\x1f\n" +
+	"\n" +
+	"before_end\x18\x06 \x01(\x04H\x01R\tbeforeEnd\x12\x14\n" +
+	"\x04time\x18\a \x01(\x03H\x01R\x04time\x12\x12\n" +
+	"\x03age\x18\b \x01(\x03H\x01R\x03age\x12%\n" +
+	"\x0ewithout_counts\x18\t \x01(\bR\rwithoutCountsB\x06\n" +
+	"\x04callB\x04\n" +
+	"\x02to\"\xe0\x01\n" +
+	"\vMovePreview\x12\x18\n" +
+	"\aoffsets\x18\x01 \x03(\x04R\aoffsets\x12\x12\n" +
+	"\x04lost\x18\x02 \x01(\x04R\x04lost\x12\x1a\n" +
+	"\brepeated\x18\x03 \x01(\x04R\brepeated\x12\x1f\n" +
+	"\vpinned_jobs\x18\x04 \x01(\x04R\n" +
+	"pinnedJobs\x12\x1b\n" +
+	"\tdead_jobs\x18\x05 \x01(\x04R\bdeadJobs\x12\x17\n" +
+	"\aat_most\x18\x06 \x01(\bR\x06atMost\x12\x18\n" +
+	"\acursors\x18\a \x03(\tR\acursors\x12\x16\n" +
+	"\x06queues\x18\b \x03(\tR\x06queues\"\x96\x03\n" +
 	"\x14TopicOffsetsResponse\x12\x16\n" +
 	"\x06lowest\x18\x01 \x01(\x04R\x06lowest\x12\x12\n" +
 	"\x04next\x18\x02 \x01(\x04R\x04next\x12\x1c\n" +
@@ -2583,7 +2989,8 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"\fstable_cause\x18\b \x01(\tR\vstableCause\x12\x1c\n" +
 	"\aat_last\x18\t \x01(\x04H\x03R\x06atLast\x88\x01\x01\x12'\n" +
 	"\x04gaps\x18\n" +
-	" \x03(\v2\x13.log.v1.OffsetRangeR\x04gapsB\n" +
+	" \x03(\v2\x13.log.v1.OffsetRangeR\x04gaps\x12-\n" +
+	"\apreview\x18\v \x01(\v2\x13.log.v1.MovePreviewR\apreviewB\n" +
 	"\n" +
 	"\b_at_timeB\t\n" +
 	"\a_stableB\f\n" +
@@ -2633,13 +3040,16 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"\bAgeRaise\x12\x12\n" +
 	"\x04time\x18\x01 \x01(\x03R\x04time\x12%\n" +
 	"\x0eretain_seconds\x18\x02 \x01(\x04R\rretainSeconds\x12\x12\n" +
-	"\x04next\x18\x03 \x01(\x04R\x04next\"\xb4\x01\n" +
+	"\x04next\x18\x03 \x01(\x04R\x04next\"\xa1\x02\n" +
 	"\fTopicPreview\x12%\n" +
 	"\x0eretain_seconds\x18\x01 \x01(\x04R\rretainSeconds\x12\x18\n" +
 	"\arecords\x18\x02 \x01(\x04R\arecords\x12%\n" +
 	"\x0escheduled_jobs\x18\x03 \x01(\x04R\rscheduledJobs\x12\x17\n" +
 	"\aat_most\x18\x04 \x01(\bR\x06atMost\x12#\n" +
-	"\rcluster_bytes\x18\x05 \x01(\x04R\fclusterBytes\"\x9a\x01\n" +
+	"\rcluster_bytes\x18\x05 \x01(\x04R\fclusterBytes\x12!\n" +
+	"\fretain_bytes\x18\x06 \x01(\x04R\vretainBytes\x12%\n" +
+	"\x0eexcess_records\x18\a \x01(\x04R\rexcessRecords\x12!\n" +
+	"\fexcess_bytes\x18\b \x01(\x04R\vexcessBytes\"\x9a\x01\n" +
 	"\x11ListTopicsRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\tR\x05after\x12\x14\n" +
@@ -2710,11 +3120,14 @@ const file_log_v1_topics_proto_rawDesc = "" +
 	"\f_append_onlyB\r\n" +
 	"\v_partitionsB\x19\n" +
 	"\x17_compaction_lag_secondsB\x0e\n" +
-	"\f_compression\"[\n" +
+	"\f_compression\"\x97\x01\n" +
 	"\x10TrimTopicRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x16\n" +
 	"\x06before\x18\x02 \x01(\x04R\x06before\x12\x19\n" +
-	"\btopic_id\x18\x03 \x01(\x04R\atopicId\"E\n" +
+	"\btopic_id\x18\x03 \x01(\x04R\atopicId\x12\x17\n" +
+	"\x04time\x18\x04 \x01(\x03H\x00R\x04time\x88\x01\x01\x12\x18\n" +
+	"\aoffsets\x18\x05 \x03(\x04R\aoffsetsB\a\n" +
+	"\x05_time\"E\n" +
 	"\x12DeleteTopicRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x19\n" +
 	"\btopic_id\x18\x02 \x01(\x04R\atopicId\"C\n" +
@@ -2827,7 +3240,7 @@ func file_log_v1_topics_proto_rawDescGZIP() []byte {
 }
 
 var file_log_v1_topics_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_log_v1_topics_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
+var file_log_v1_topics_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_log_v1_topics_proto_goTypes = []any{
 	(KeyMode)(0),                 // 0: log.v1.KeyMode
 	(Compression)(0),             // 1: log.v1.Compression
@@ -2837,130 +3250,134 @@ var file_log_v1_topics_proto_goTypes = []any{
 	(*ProduceBatchResponse)(nil), // 5: log.v1.ProduceBatchResponse
 	(*TopicConsumeRequest)(nil),  // 6: log.v1.TopicConsumeRequest
 	(*TopicOffsetsRequest)(nil),  // 7: log.v1.TopicOffsetsRequest
-	(*TopicOffsetsResponse)(nil), // 8: log.v1.TopicOffsetsResponse
-	(*Topic)(nil),                // 9: log.v1.Topic
-	(*AgeRaise)(nil),             // 10: log.v1.AgeRaise
-	(*TopicPreview)(nil),         // 11: log.v1.TopicPreview
-	(*ListTopicsRequest)(nil),    // 12: log.v1.ListTopicsRequest
-	(*ListTopicsResponse)(nil),   // 13: log.v1.ListTopicsResponse
-	(*CreateTopicRequest)(nil),   // 14: log.v1.CreateTopicRequest
-	(*SetTopicRequest)(nil),      // 15: log.v1.SetTopicRequest
-	(*TopicChange)(nil),          // 16: log.v1.TopicChange
-	(*TrimTopicRequest)(nil),     // 17: log.v1.TrimTopicRequest
-	(*DeleteTopicRequest)(nil),   // 18: log.v1.DeleteTopicRequest
-	(*DeleteTopicResponse)(nil),  // 19: log.v1.DeleteTopicResponse
-	(*EraseRequest)(nil),         // 20: log.v1.EraseRequest
-	(*OffsetRange)(nil),          // 21: log.v1.OffsetRange
-	(*EraseResponse)(nil),        // 22: log.v1.EraseResponse
-	(*ErasedRecords)(nil),        // 23: log.v1.ErasedRecords
-	(*GetErasureRequest)(nil),    // 24: log.v1.GetErasureRequest
-	(*GetErasureResponse)(nil),   // 25: log.v1.GetErasureResponse
-	(*DeadLetters)(nil),          // 26: log.v1.DeadLetters
-	(*PendingMember)(nil),        // 27: log.v1.PendingMember
-	(*Record)(nil),               // 28: log.v1.Record
-	(*Placement)(nil),            // 29: log.v1.Placement
-	(*TopicRange)(nil),           // 30: log.v1.TopicRange
-	(*CommitRequest)(nil),        // 31: log.v1.CommitRequest
-	(*RewindCursorRequest)(nil),  // 32: log.v1.RewindCursorRequest
-	(*ListConsumersRequest)(nil), // 33: log.v1.ListConsumersRequest
-	(*DeleteCursorRequest)(nil),  // 34: log.v1.DeleteCursorRequest
-	(*ReceiveRequest)(nil),       // 35: log.v1.ReceiveRequest
-	(*AckRequest)(nil),           // 36: log.v1.AckRequest
-	(*SetQueueRequest)(nil),      // 37: log.v1.SetQueueRequest
-	(*DeleteQueueRequest)(nil),   // 38: log.v1.DeleteQueueRequest
-	(*ProduceResponse)(nil),      // 39: log.v1.ProduceResponse
-	(*ConsumeResponse)(nil),      // 40: log.v1.ConsumeResponse
-	(*CommitResponse)(nil),       // 41: log.v1.CommitResponse
-	(*Cursor)(nil),               // 42: log.v1.Cursor
-	(*ListCursorsResponse)(nil),  // 43: log.v1.ListCursorsResponse
-	(*DeleteCursorResponse)(nil), // 44: log.v1.DeleteCursorResponse
-	(*ReceiveResponse)(nil),      // 45: log.v1.ReceiveResponse
-	(*AckResponse)(nil),          // 46: log.v1.AckResponse
-	(*Queue)(nil),                // 47: log.v1.Queue
-	(*ListQueuesResponse)(nil),   // 48: log.v1.ListQueuesResponse
-	(*DeleteQueueResponse)(nil),  // 49: log.v1.DeleteQueueResponse
+	(*MoveRequest)(nil),          // 8: log.v1.MoveRequest
+	(*MovePreview)(nil),          // 9: log.v1.MovePreview
+	(*TopicOffsetsResponse)(nil), // 10: log.v1.TopicOffsetsResponse
+	(*Topic)(nil),                // 11: log.v1.Topic
+	(*AgeRaise)(nil),             // 12: log.v1.AgeRaise
+	(*TopicPreview)(nil),         // 13: log.v1.TopicPreview
+	(*ListTopicsRequest)(nil),    // 14: log.v1.ListTopicsRequest
+	(*ListTopicsResponse)(nil),   // 15: log.v1.ListTopicsResponse
+	(*CreateTopicRequest)(nil),   // 16: log.v1.CreateTopicRequest
+	(*SetTopicRequest)(nil),      // 17: log.v1.SetTopicRequest
+	(*TopicChange)(nil),          // 18: log.v1.TopicChange
+	(*TrimTopicRequest)(nil),     // 19: log.v1.TrimTopicRequest
+	(*DeleteTopicRequest)(nil),   // 20: log.v1.DeleteTopicRequest
+	(*DeleteTopicResponse)(nil),  // 21: log.v1.DeleteTopicResponse
+	(*EraseRequest)(nil),         // 22: log.v1.EraseRequest
+	(*OffsetRange)(nil),          // 23: log.v1.OffsetRange
+	(*EraseResponse)(nil),        // 24: log.v1.EraseResponse
+	(*ErasedRecords)(nil),        // 25: log.v1.ErasedRecords
+	(*GetErasureRequest)(nil),    // 26: log.v1.GetErasureRequest
+	(*GetErasureResponse)(nil),   // 27: log.v1.GetErasureResponse
+	(*DeadLetters)(nil),          // 28: log.v1.DeadLetters
+	(*PendingMember)(nil),        // 29: log.v1.PendingMember
+	(*Record)(nil),               // 30: log.v1.Record
+	(*Placement)(nil),            // 31: log.v1.Placement
+	(*TopicRange)(nil),           // 32: log.v1.TopicRange
+	(*CommitRequest)(nil),        // 33: log.v1.CommitRequest
+	(*RewindCursorRequest)(nil),  // 34: log.v1.RewindCursorRequest
+	(*ListConsumersRequest)(nil), // 35: log.v1.ListConsumersRequest
+	(*DeleteCursorRequest)(nil),  // 36: log.v1.DeleteCursorRequest
+	(*ReceiveRequest)(nil),       // 37: log.v1.ReceiveRequest
+	(*AckRequest)(nil),           // 38: log.v1.AckRequest
+	(*SetQueueRequest)(nil),      // 39: log.v1.SetQueueRequest
+	(*DeleteQueueRequest)(nil),   // 40: log.v1.DeleteQueueRequest
+	(*ProduceResponse)(nil),      // 41: log.v1.ProduceResponse
+	(*ConsumeResponse)(nil),      // 42: log.v1.ConsumeResponse
+	(*CommitResponse)(nil),       // 43: log.v1.CommitResponse
+	(*Cursor)(nil),               // 44: log.v1.Cursor
+	(*ListCursorsResponse)(nil),  // 45: log.v1.ListCursorsResponse
+	(*DeleteCursorResponse)(nil), // 46: log.v1.DeleteCursorResponse
+	(*ReceiveResponse)(nil),      // 47: log.v1.ReceiveResponse
+	(*AckResponse)(nil),          // 48: log.v1.AckResponse
+	(*Queue)(nil),                // 49: log.v1.Queue
+	(*ListQueuesResponse)(nil),   // 50: log.v1.ListQueuesResponse
+	(*DeleteQueueResponse)(nil),  // 51: log.v1.DeleteQueueResponse
 }
 var file_log_v1_topics_proto_depIdxs = []int32{
-	28, // 0: log.v1.TopicProduceRequest.record:type_name -> log.v1.Record
+	30, // 0: log.v1.TopicProduceRequest.record:type_name -> log.v1.Record
 	4,  // 1: log.v1.ProduceBatchRequest.parts:type_name -> log.v1.TopicRecords
-	28, // 2: log.v1.TopicRecords.records:type_name -> log.v1.Record
-	29, // 3: log.v1.ProduceBatchResponse.placements:type_name -> log.v1.Placement
-	30, // 4: log.v1.TopicConsumeRequest.all_partitions:type_name -> log.v1.TopicRange
-	21, // 5: log.v1.TopicOffsetsResponse.gaps:type_name -> log.v1.OffsetRange
-	0,  // 6: log.v1.Topic.keys:type_name -> log.v1.KeyMode
-	11, // 7: log.v1.Topic.preview:type_name -> log.v1.TopicPreview
-	1,  // 8: log.v1.Topic.compression:type_name -> log.v1.Compression
-	10, // 9: log.v1.Topic.age_raises:type_name -> log.v1.AgeRaise
-	9,  // 10: log.v1.ListTopicsResponse.topics:type_name -> log.v1.Topic
-	0,  // 11: log.v1.CreateTopicRequest.keys:type_name -> log.v1.KeyMode
-	1,  // 12: log.v1.CreateTopicRequest.compression:type_name -> log.v1.Compression
-	0,  // 13: log.v1.SetTopicRequest.keys:type_name -> log.v1.KeyMode
-	16, // 14: log.v1.SetTopicRequest.preview:type_name -> log.v1.TopicChange
-	1,  // 15: log.v1.SetTopicRequest.compression:type_name -> log.v1.Compression
-	0,  // 16: log.v1.TopicChange.keys:type_name -> log.v1.KeyMode
-	1,  // 17: log.v1.TopicChange.compression:type_name -> log.v1.Compression
-	9,  // 18: log.v1.DeleteTopicResponse.holds_most:type_name -> log.v1.Topic
-	21, // 19: log.v1.EraseRequest.ranges:type_name -> log.v1.OffsetRange
-	23, // 20: log.v1.EraseResponse.topics:type_name -> log.v1.ErasedRecords
-	21, // 21: log.v1.ErasedRecords.ranges:type_name -> log.v1.OffsetRange
-	21, // 22: log.v1.ErasedRecords.tombstones:type_name -> log.v1.OffsetRange
-	20, // 23: log.v1.GetErasureRequest.preview:type_name -> log.v1.EraseRequest
-	27, // 24: log.v1.GetErasureResponse.pending:type_name -> log.v1.PendingMember
-	26, // 25: log.v1.GetErasureResponse.dead_letters:type_name -> log.v1.DeadLetters
-	22, // 26: log.v1.GetErasureResponse.preview:type_name -> log.v1.EraseResponse
-	2,  // 27: log.v1.Topics.Produce:input_type -> log.v1.TopicProduceRequest
-	3,  // 28: log.v1.Topics.ProduceBatch:input_type -> log.v1.ProduceBatchRequest
-	2,  // 29: log.v1.Topics.ProduceStream:input_type -> log.v1.TopicProduceRequest
-	4,  // 30: log.v1.Topics.ProduceBatchStream:input_type -> log.v1.TopicRecords
-	6,  // 31: log.v1.Topics.Consume:input_type -> log.v1.TopicConsumeRequest
-	6,  // 32: log.v1.Topics.ConsumeStream:input_type -> log.v1.TopicConsumeRequest
-	7,  // 33: log.v1.Topics.GetOffsets:input_type -> log.v1.TopicOffsetsRequest
-	12, // 34: log.v1.Topics.ListTopics:input_type -> log.v1.ListTopicsRequest
-	14, // 35: log.v1.Topics.CreateTopic:input_type -> log.v1.CreateTopicRequest
-	15, // 36: log.v1.Topics.SetTopic:input_type -> log.v1.SetTopicRequest
-	17, // 37: log.v1.Topics.TrimTopic:input_type -> log.v1.TrimTopicRequest
-	18, // 38: log.v1.Topics.DeleteTopic:input_type -> log.v1.DeleteTopicRequest
-	20, // 39: log.v1.Topics.Erase:input_type -> log.v1.EraseRequest
-	24, // 40: log.v1.Topics.GetErasure:input_type -> log.v1.GetErasureRequest
-	31, // 41: log.v1.Topics.Commit:input_type -> log.v1.CommitRequest
-	32, // 42: log.v1.Topics.RewindCursor:input_type -> log.v1.RewindCursorRequest
-	33, // 43: log.v1.Topics.ListCursors:input_type -> log.v1.ListConsumersRequest
-	34, // 44: log.v1.Topics.DeleteCursor:input_type -> log.v1.DeleteCursorRequest
-	35, // 45: log.v1.Topics.Receive:input_type -> log.v1.ReceiveRequest
-	36, // 46: log.v1.Topics.Ack:input_type -> log.v1.AckRequest
-	36, // 47: log.v1.Topics.AckStream:input_type -> log.v1.AckRequest
-	37, // 48: log.v1.Topics.SetQueue:input_type -> log.v1.SetQueueRequest
-	33, // 49: log.v1.Topics.ListQueues:input_type -> log.v1.ListConsumersRequest
-	38, // 50: log.v1.Topics.DeleteQueue:input_type -> log.v1.DeleteQueueRequest
-	39, // 51: log.v1.Topics.Produce:output_type -> log.v1.ProduceResponse
-	5,  // 52: log.v1.Topics.ProduceBatch:output_type -> log.v1.ProduceBatchResponse
-	39, // 53: log.v1.Topics.ProduceStream:output_type -> log.v1.ProduceResponse
-	5,  // 54: log.v1.Topics.ProduceBatchStream:output_type -> log.v1.ProduceBatchResponse
-	40, // 55: log.v1.Topics.Consume:output_type -> log.v1.ConsumeResponse
-	40, // 56: log.v1.Topics.ConsumeStream:output_type -> log.v1.ConsumeResponse
-	8,  // 57: log.v1.Topics.GetOffsets:output_type -> log.v1.TopicOffsetsResponse
-	13, // 58: log.v1.Topics.ListTopics:output_type -> log.v1.ListTopicsResponse
-	9,  // 59: log.v1.Topics.CreateTopic:output_type -> log.v1.Topic
-	9,  // 60: log.v1.Topics.SetTopic:output_type -> log.v1.Topic
-	9,  // 61: log.v1.Topics.TrimTopic:output_type -> log.v1.Topic
-	19, // 62: log.v1.Topics.DeleteTopic:output_type -> log.v1.DeleteTopicResponse
-	22, // 63: log.v1.Topics.Erase:output_type -> log.v1.EraseResponse
-	25, // 64: log.v1.Topics.GetErasure:output_type -> log.v1.GetErasureResponse
-	41, // 65: log.v1.Topics.Commit:output_type -> log.v1.CommitResponse
-	42, // 66: log.v1.Topics.RewindCursor:output_type -> log.v1.Cursor
-	43, // 67: log.v1.Topics.ListCursors:output_type -> log.v1.ListCursorsResponse
-	44, // 68: log.v1.Topics.DeleteCursor:output_type -> log.v1.DeleteCursorResponse
-	45, // 69: log.v1.Topics.Receive:output_type -> log.v1.ReceiveResponse
-	46, // 70: log.v1.Topics.Ack:output_type -> log.v1.AckResponse
-	46, // 71: log.v1.Topics.AckStream:output_type -> log.v1.AckResponse
-	47, // 72: log.v1.Topics.SetQueue:output_type -> log.v1.Queue
-	48, // 73: log.v1.Topics.ListQueues:output_type -> log.v1.ListQueuesResponse
-	49, // 74: log.v1.Topics.DeleteQueue:output_type -> log.v1.DeleteQueueResponse
-	51, // [51:75] is the sub-list for method output_type
-	27, // [27:51] is the sub-list for method input_type
-	27, // [27:27] is the sub-list for extension type_name
-	27, // [27:27] is the sub-list for extension extendee
-	0,  // [0:27] is the sub-list for field type_name
+	30, // 2: log.v1.TopicRecords.records:type_name -> log.v1.Record
+	31, // 3: log.v1.ProduceBatchResponse.placements:type_name -> log.v1.Placement
+	32, // 4: log.v1.TopicConsumeRequest.all_partitions:type_name -> log.v1.TopicRange
+	8,  // 5: log.v1.TopicOffsetsRequest.preview:type_name -> log.v1.MoveRequest
+	23, // 6: log.v1.TopicOffsetsResponse.gaps:type_name -> log.v1.OffsetRange
+	9,  // 7: log.v1.TopicOffsetsResponse.preview:type_name -> log.v1.MovePreview
+	0,  // 8: log.v1.Topic.keys:type_name -> log.v1.KeyMode
+	13, // 9: log.v1.Topic.preview:type_name -> log.v1.TopicPreview
+	1,  // 10: log.v1.Topic.compression:type_name -> log.v1.Compression
+	12, // 11: log.v1.Topic.age_raises:type_name -> log.v1.AgeRaise
+	11, // 12: log.v1.ListTopicsResponse.topics:type_name -> log.v1.Topic
+	0,  // 13: log.v1.CreateTopicRequest.keys:type_name -> log.v1.KeyMode
+	1,  // 14: log.v1.CreateTopicRequest.compression:type_name -> log.v1.Compression
+	0,  // 15: log.v1.SetTopicRequest.keys:type_name -> log.v1.KeyMode
+	18, // 16: log.v1.SetTopicRequest.preview:type_name -> log.v1.TopicChange
+	1,  // 17: log.v1.SetTopicRequest.compression:type_name -> log.v1.Compression
+	0,  // 18: log.v1.TopicChange.keys:type_name -> log.v1.KeyMode
+	1,  // 19: log.v1.TopicChange.compression:type_name -> log.v1.Compression
+	11, // 20: log.v1.DeleteTopicResponse.holds_most:type_name -> log.v1.Topic
+	23, // 21: log.v1.EraseRequest.ranges:type_name -> log.v1.OffsetRange
+	25, // 22: log.v1.EraseResponse.topics:type_name -> log.v1.ErasedRecords
+	23, // 23: log.v1.ErasedRecords.ranges:type_name -> log.v1.OffsetRange
+	23, // 24: log.v1.ErasedRecords.tombstones:type_name -> log.v1.OffsetRange
+	22, // 25: log.v1.GetErasureRequest.preview:type_name -> log.v1.EraseRequest
+	29, // 26: log.v1.GetErasureResponse.pending:type_name -> log.v1.PendingMember
+	28, // 27: log.v1.GetErasureResponse.dead_letters:type_name -> log.v1.DeadLetters
+	24, // 28: log.v1.GetErasureResponse.preview:type_name -> log.v1.EraseResponse
+	2,  // 29: log.v1.Topics.Produce:input_type -> log.v1.TopicProduceRequest
+	3,  // 30: log.v1.Topics.ProduceBatch:input_type -> log.v1.ProduceBatchRequest
+	2,  // 31: log.v1.Topics.ProduceStream:input_type -> log.v1.TopicProduceRequest
+	4,  // 32: log.v1.Topics.ProduceBatchStream:input_type -> log.v1.TopicRecords
+	6,  // 33: log.v1.Topics.Consume:input_type -> log.v1.TopicConsumeRequest
+	6,  // 34: log.v1.Topics.ConsumeStream:input_type -> log.v1.TopicConsumeRequest
+	7,  // 35: log.v1.Topics.GetOffsets:input_type -> log.v1.TopicOffsetsRequest
+	14, // 36: log.v1.Topics.ListTopics:input_type -> log.v1.ListTopicsRequest
+	16, // 37: log.v1.Topics.CreateTopic:input_type -> log.v1.CreateTopicRequest
+	17, // 38: log.v1.Topics.SetTopic:input_type -> log.v1.SetTopicRequest
+	19, // 39: log.v1.Topics.TrimTopic:input_type -> log.v1.TrimTopicRequest
+	20, // 40: log.v1.Topics.DeleteTopic:input_type -> log.v1.DeleteTopicRequest
+	22, // 41: log.v1.Topics.Erase:input_type -> log.v1.EraseRequest
+	26, // 42: log.v1.Topics.GetErasure:input_type -> log.v1.GetErasureRequest
+	33, // 43: log.v1.Topics.Commit:input_type -> log.v1.CommitRequest
+	34, // 44: log.v1.Topics.RewindCursor:input_type -> log.v1.RewindCursorRequest
+	35, // 45: log.v1.Topics.ListCursors:input_type -> log.v1.ListConsumersRequest
+	36, // 46: log.v1.Topics.DeleteCursor:input_type -> log.v1.DeleteCursorRequest
+	37, // 47: log.v1.Topics.Receive:input_type -> log.v1.ReceiveRequest
+	38, // 48: log.v1.Topics.Ack:input_type -> log.v1.AckRequest
+	38, // 49: log.v1.Topics.AckStream:input_type -> log.v1.AckRequest
+	39, // 50: log.v1.Topics.SetQueue:input_type -> log.v1.SetQueueRequest
+	35, // 51: log.v1.Topics.ListQueues:input_type -> log.v1.ListConsumersRequest
+	40, // 52: log.v1.Topics.DeleteQueue:input_type -> log.v1.DeleteQueueRequest
+	41, // 53: log.v1.Topics.Produce:output_type -> log.v1.ProduceResponse
+	5,  // 54: log.v1.Topics.ProduceBatch:output_type -> log.v1.ProduceBatchResponse
+	41, // 55: log.v1.Topics.ProduceStream:output_type -> log.v1.ProduceResponse
+	5,  // 56: log.v1.Topics.ProduceBatchStream:output_type -> log.v1.ProduceBatchResponse
+	42, // 57: log.v1.Topics.Consume:output_type -> log.v1.ConsumeResponse
+	42, // 58: log.v1.Topics.ConsumeStream:output_type -> log.v1.ConsumeResponse
+	10, // 59: log.v1.Topics.GetOffsets:output_type -> log.v1.TopicOffsetsResponse
+	15, // 60: log.v1.Topics.ListTopics:output_type -> log.v1.ListTopicsResponse
+	11, // 61: log.v1.Topics.CreateTopic:output_type -> log.v1.Topic
+	11, // 62: log.v1.Topics.SetTopic:output_type -> log.v1.Topic
+	11, // 63: log.v1.Topics.TrimTopic:output_type -> log.v1.Topic
+	21, // 64: log.v1.Topics.DeleteTopic:output_type -> log.v1.DeleteTopicResponse
+	24, // 65: log.v1.Topics.Erase:output_type -> log.v1.EraseResponse
+	27, // 66: log.v1.Topics.GetErasure:output_type -> log.v1.GetErasureResponse
+	43, // 67: log.v1.Topics.Commit:output_type -> log.v1.CommitResponse
+	44, // 68: log.v1.Topics.RewindCursor:output_type -> log.v1.Cursor
+	45, // 69: log.v1.Topics.ListCursors:output_type -> log.v1.ListCursorsResponse
+	46, // 70: log.v1.Topics.DeleteCursor:output_type -> log.v1.DeleteCursorResponse
+	47, // 71: log.v1.Topics.Receive:output_type -> log.v1.ReceiveResponse
+	48, // 72: log.v1.Topics.Ack:output_type -> log.v1.AckResponse
+	48, // 73: log.v1.Topics.AckStream:output_type -> log.v1.AckResponse
+	49, // 74: log.v1.Topics.SetQueue:output_type -> log.v1.Queue
+	50, // 75: log.v1.Topics.ListQueues:output_type -> log.v1.ListQueuesResponse
+	51, // 76: log.v1.Topics.DeleteQueue:output_type -> log.v1.DeleteQueueResponse
+	53, // [53:77] is the sub-list for method output_type
+	29, // [29:53] is the sub-list for method input_type
+	29, // [29:29] is the sub-list for extension type_name
+	29, // [29:29] is the sub-list for extension extendee
+	0,  // [0:29] is the sub-list for field type_name
 }
 
 func init() { file_log_v1_topics_proto_init() }
@@ -2974,17 +3391,28 @@ func file_log_v1_topics_proto_init() {
 	file_log_v1_topics_proto_msgTypes[2].OneofWrappers = []any{}
 	file_log_v1_topics_proto_msgTypes[4].OneofWrappers = []any{}
 	file_log_v1_topics_proto_msgTypes[5].OneofWrappers = []any{}
-	file_log_v1_topics_proto_msgTypes[6].OneofWrappers = []any{}
-	file_log_v1_topics_proto_msgTypes[13].OneofWrappers = []any{}
-	file_log_v1_topics_proto_msgTypes[14].OneofWrappers = []any{}
-	file_log_v1_topics_proto_msgTypes[18].OneofWrappers = []any{}
+	file_log_v1_topics_proto_msgTypes[6].OneofWrappers = []any{
+		(*MoveRequest_Trim)(nil),
+		(*MoveRequest_RewindCursor)(nil),
+		(*MoveRequest_RewindQueue)(nil),
+		(*MoveRequest_PurgeQueue)(nil),
+		(*MoveRequest_Offset)(nil),
+		(*MoveRequest_BeforeEnd)(nil),
+		(*MoveRequest_Time)(nil),
+		(*MoveRequest_Age)(nil),
+	}
+	file_log_v1_topics_proto_msgTypes[8].OneofWrappers = []any{}
+	file_log_v1_topics_proto_msgTypes[15].OneofWrappers = []any{}
+	file_log_v1_topics_proto_msgTypes[16].OneofWrappers = []any{}
+	file_log_v1_topics_proto_msgTypes[17].OneofWrappers = []any{}
+	file_log_v1_topics_proto_msgTypes[20].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_log_v1_topics_proto_rawDesc), len(file_log_v1_topics_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   26,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -92,8 +92,8 @@ type TopicsClient interface {
 	// SetTopic changes the settings of a topic. It needs the permission `admin` on a node. Through
 	// a proxy, both the proxy and the principal need `manage`.
 	SetTopic(ctx context.Context, in *SetTopicRequest, opts ...grpc.CallOption) (*Topic, error)
-	// TrimTopic permanently deletes the records below an offset, as retention would. It needs the
-	// same permission as SetTopic.
+	// TrimTopic permanently deletes the records before an offset or a time, as retention would. It needs the
+	// same permission as SetTopic. Jobs.GetOffsets previews it.
 	TrimTopic(ctx context.Context, in *TrimTopicRequest, opts ...grpc.CallOption) (*Topic, error)
 	// DeleteTopic deletes a topic with its records. For an hour only CreateTopic can reuse the
 	// name, so that a forgotten producer does not create the topic again. It needs the same
@@ -441,8 +441,8 @@ type TopicsServer interface {
 	// SetTopic changes the settings of a topic. It needs the permission `admin` on a node. Through
 	// a proxy, both the proxy and the principal need `manage`.
 	SetTopic(context.Context, *SetTopicRequest) (*Topic, error)
-	// TrimTopic permanently deletes the records below an offset, as retention would. It needs the
-	// same permission as SetTopic.
+	// TrimTopic permanently deletes the records before an offset or a time, as retention would. It needs the
+	// same permission as SetTopic. Jobs.GetOffsets previews it.
 	TrimTopic(context.Context, *TrimTopicRequest) (*Topic, error)
 	// DeleteTopic deletes a topic with its records. For an hour only CreateTopic can reuse the
 	// name, so that a forgotten producer does not create the topic again. It needs the same

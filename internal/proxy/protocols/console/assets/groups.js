@@ -1,10 +1,11 @@
 // The list of Kafka's groups, and one group.
 
-import {call, get, offsetIn} from './api.js';
+import {get, offsetIn} from './api.js';
 import {h} from './dom.js';
 import {count, duration, number, visible} from './format.js';
 import {ask, field, searchBox} from './forms.js';
 import {live, state} from './live.js';
+import {counted, post} from './losses.js';
 import {partitionName} from './names.js';
 import {badge, button, facts, heading, link, pageSize, pager, table, tiles} from './parts.js';
 import {chart, observe, sparkline} from './series.js';
@@ -71,7 +72,7 @@ const partitionTable = ({name, partitions}) => table('Partitions', partitions, n
   ['Partition', (p) => link(nameOf(p), `topics/${nameOf(p)}`), 'title'],
   ['Committed', (p) => 'committed_offset' in p ? link(p.committed_offset, `topics/${nameOf(p)}/cursors/${name}`) : '–', 'number'],
   ['Next offset', (p) => p.next_offset, 'number'],
-  ['Lag', (p) => 'committed_offset' in p ? number(p.lag) : '–', 'number steady'],
+  ['Lag', (p) => number(p.lag), 'number steady'],
   heldColumn(partitions, nameOf),
   ['Oldest', (p) => p.lag_ms ? duration(p.lag_ms) : '–', 'number steady'],
   ['Member', (p) => p.member_id ? memberId(p.member_id) : '–', 'wrap'],
@@ -87,12 +88,11 @@ function idOf(name) {
 }
 
 // explainReset says what a reset changes for the consumers.
-function explainReset(partitions) {
-  const steps = partitions.filter((p) => 'former_offset' in p).map((p) => p.committed_offset - p.former_offset);
-  const total = (sign) => steps.reduce((sum, step) => sum + Math.max(sign * step, 0), 0);
+function explainReset(preview) {
+  const {partitions, repeated, skipped} = preview, uncommitted = partitions.filter((p) => !('former_offset' in p)).length;
   return [
-    `Its consumers will get ${count(total(-1), 'record')} again, and skip ${number(total(1))}.`,
-    steps.length < partitions.length && `It has no committed offset yet in ${count(partitions.length - steps.length, 'partition')}.`,
+    `Its consumers will get ${counted(preview, repeated, 'record')} again, and skip ${counted(preview, skipped, 'record')}.`,
+    uncommitted > 0 && `It has no committed offset yet in ${count(uncommitted, 'partition')}.`,
     partitions.length > pageSize && `These are the first ${pageSize} of ${number(partitions.length)} partitions.`,
   ];
 }
@@ -101,19 +101,19 @@ const resetTable = (partitions) => table('New offsets', partitions.slice(0, page
   ['Partition', nameOf, 'title'],
   ['Old', (p) => p.former_offset ?? '–', 'number'],
   ['New', (p) => p.committed_offset, 'number'],
-  ['Lag', (p) => number(p.next_offset - p.committed_offset - (p.held ?? 0) - (p.holes ?? 0)), 'number'],
+  ['Lag', (p) => number(p.lag), 'number'],
   partitions.some((p) => p.held) && ['Held', (p) => number(p.held ?? 0), 'number'],
 ]);
 
-// askToReset asks for a point, and shows a dry run before it moves the group.
+// askToReset asks for a point, shows a dry run, and moves the group to exactly those offsets.
 function askToReset({name, path}) {
   const confirm = async ({topic, point}) => {
-    const params = {topic, to: offsetIn(point) ?? point};
-    const {partitions} = await call('POST', `${path}/reset`, {...params, dry_run: true});
+    topic ||= undefined;
+    const preview = await post(`${path}/reset`, {topic, to: offsetIn(point) ?? point, dry_run: true}), {partitions} = preview;
     ask({
-      title: `Move ${idOf(name)} to ${point}?`, text: explainReset(partitions), fields: resetTable(partitions), action: 'Reset',
+      title: `Move ${idOf(name)} to ${point}?`, text: explainReset(preview), fields: resetTable(partitions), action: 'Reset',
       async send() {
-        await call('POST', `${path}/reset`, params);
+        await post(`${path}/reset`, {topic, to: Object.fromEntries(partitions.map((p) => [nameOf(p), p.committed_offset]))});
         return `Moved ${idOf(name)} to ${point}.`;
       },
     });

@@ -1,10 +1,11 @@
 // Creates, configures, trims and deletes a topic.
 
-import {call, describeTopic, get, locateJobs, recordsBetween} from './api.js';
+import {call, describeTopic, get} from './api.js';
 import {h} from './dom.js';
 import {count, exactDuration, exactSize, size} from './format.js';
 import {act, announce, ask, field, form, pointField, submit} from './forms.js';
 import {live} from './live.js';
+import {askToTrim, counted} from './losses.js';
 import {baseOf, isName} from './names.js';
 import {button, danger, go, heading, link} from './parts.js';
 import {consumersOf, recordsOf, topicHeading} from './topics.js';
@@ -37,9 +38,17 @@ const settingsFields = (t) => [
 
 const appendOnlyMeaning = 'Records leave only by the topic’s own retention period or by an erasure, and each new one names its writer.';
 
+// checkUnits refuses a plain number, which the API would take as bytes. Nobody means a size of 5 bytes.
+function checkUnits({retain_age: period, retain_size: bytes}) {
+  const isPlain = (text) => /^0*[1-9]\d*$/.test(text);
+  if (isPlain(period)) throw new Error(`Give the period a unit, like ${period}d.`);
+  if (isPlain(bytes)) throw new Error(`Give the size a unit, like ${bytes}GiB.`);
+}
+
 export function createView() {
   const send = async (_, {topic, ...settings}) => {
     if (!isName(topic ?? '')) throw new Error('A name has letters, digits and . _ - and is neither . nor ..');
+    checkUnits(settings);
     await call('PUT', `topics/${topic}`, settings);
     announce(`Created ${topic}.`);
     go(`topics/${topic}`);
@@ -58,10 +67,10 @@ export function settingsView(view) {
   const load = async () => {
     const t = await describeTopic(base, signal);
     return h('div.columns',
-      form('form.stack.card', (values, changes) => save({topic: base, path}, values, changes), settingsFields(t), h('div.row', submit('Save'))),
+      form('form.stack.card', (_, changes) => save({topic: base, path}, changes), settingsFields(t), h('div.row', submit('Save'))),
       h('div.stack', appendOnlyCard(t), t.protected && protectedCard(), !t.append_only && !t.protected && [
         form('form.stack.card', ({point}) => askToTrim(topic, point), h('h2', 'Trim'), pointField('Delete the records before'), h('div.row', submit('Trim…', 'danger'))),
-        h('div.stack.card', h('h2', 'Delete'), h('p', 'Deletes the topic with its records, cursors and queues.'),
+        base !== 'default' && h('div.stack.card', h('h2', 'Delete'), h('p', 'Deletes the topic with its records, cursors and queues.'),
           h('div.row', danger('Delete topic…', act(() => askToDelete(base))))),
       ]));
   };
@@ -109,7 +118,7 @@ async function askToClearAppendOnly(topic) {
     title: `Switch off append-only for ${topic}?`, action: 'Switch off',
     text: [
       'Records can then be deleted, and clients can forge writers. If you switch it on again, only later writers count as verified.',
-      ...hasOwnRetention ? [] : ['The cluster’s retention will apply, and may delete records.', ...lossesByAge(preview)],
+      ...hasOwnRetention ? [] : ['The cluster’s retention will apply, and may delete records.', ...lossesByLimits(t, preview)],
     ],
     send: () => setAppendOnly(topic, false),
   });
@@ -127,31 +136,28 @@ function askForName(topic, {send, ...dialog}) {
   });
 }
 
-function lossesByAge({retain_seconds: seconds, records, scheduled_jobs: jobs, at_most: isBound}) {
-  const counted = (n, noun) => (isBound ? 'up to ' : '') + count(n, noun);
+function lossesByLimits(t, p) {
   return [
-    seconds > 0 && `Records older than ${exactDuration(1000 * seconds)} will be deleted: now ${counted(records, 'record')}.`,
-    jobs > 0 && `Retention will delete ${counted(jobs, 'scheduled or delayed job')} before the due time. “Keep unfinished jobs” prevents that.`,
+    p.retain_seconds > 0 && `Records older than ${exactDuration(1000 * p.retain_seconds)} will be deleted: now ${counted(p, p.records, 'record')}.`,
+    p.scheduled_jobs > 0 && `Retention will delete ${counted(p, p.scheduled_jobs, 'scheduled or delayed job')} before the due time. “Keep unfinished jobs” prevents that.`,
+    p.retain_bytes > 0 && `The oldest records beyond ${exactSize(p.retain_bytes)}${t.partitions ? ' in each partition' : ''} will be deleted: ` +
+      `now ${counted(p, p.excess_records, 'record')}, with ${size(p.excess_bytes ?? 0)} of the topic’s ${size(t.bytes)}.`,
+    p.cluster_bytes > 0 && `The topic will count towards the cluster’s size of ${exactSize(p.cluster_bytes)}. Beyond that, the largest topics lose their oldest records.`,
   ];
 }
 
-async function save({topic, path}, values, changes) {
+async function save({topic, path}, changes) {
   if (Object.keys(changes).length === 0) throw new Error('Nothing has changed.');
-  if (/^[1-9]\d*$/.test(changes.retain_age)) throw new Error(`Give the period a unit, like ${changes.retain_age}d.`);
+  checkUnits(changes);
   const send = async () => {
     await call('PATCH', `topics/${topic}`, changes);
     go(path);
     return `Saved the settings of ${topic}.`;
   };
-  if (Object.keys(changes).join() === 'compression') return announce(await send()); // it deletes nothing
-  const t = await describeTopic(topic), isSet = (text) => /[1-9]/.test(text ?? '');
-  const preview = await get(`topics/${topic}/preview`, changes);
-  const hasOwnRetention = isSet(values.retain_age) || isSet(values.retain_size) || values.keys || t.append_only;
+  const [t, preview] = await Promise.all([describeTopic(topic), get(`topics/${topic}/preview`, changes)]);
   const losses = [
-    ...lossesByAge(preview),
-    isSet(changes.retain_size) && `The oldest records beyond ${changes.retain_size} will be deleted${t.partitions ? ' in each partition' : ''}. The topic has ${size(t.bytes)}.`,
-    !hasOwnRetention && 'The cluster’s retention will apply, and may delete records.',
-    changes.keep_unfinished === false && `Retention will delete unfinished jobs too: now ${count(t.pinned_jobs ?? 0, 'pinned job')}.`,
+    ...lossesByLimits(t, preview),
+    changes.keep_unfinished === false && `Retention will delete unfinished jobs too: now ${count(preview.pinned_jobs ?? 0, 'pinned job')}.`,
     changes.keys === 'newest' && 'All but the newest record of each key will be deleted.',
     'compaction_lag' in changes && t.compaction_lag_seconds && 'With a shorter lag, compaction deletes records sooner.',
   ];
@@ -166,38 +172,12 @@ async function save({topic, path}, values, changes) {
   else announce(await send());
 }
 
-async function askToTrim(topic, point) {
-  const path = `topics/${topic}`;
-  const [{id, offset, gaps}, {lowest_offset: lowest, pinned_jobs: pinned}, cursors, queues] = await Promise.all([
-    locateJobs(topic, point), describeTopic(topic), get(`${path}/cursors`), get(`${path}/queues`),
-  ]);
-  if (offset <= lowest) throw new Error('The topic has no records before that point.');
-  const behind = [
-    ...cursors.cursors.filter((c) => c.next_offset < offset).map((c) => `cursor ${c.name}`),
-    ...queues.queues.filter((q) => q.first_open_offset < offset).map((q) => `queue ${q.name}`),
-  ];
-  ask({
-    title: `Trim ${topic}?`, action: `Delete ${count(recordsBetween({gaps}, lowest, offset), 'record')}`,
-    text: [
-      `This permanently deletes the records at offsets ${lowest} to ${offset - 1}.`,
-      pinned > 0 && `It also deletes ${count(pinned, 'pinned job')} below those offsets.`,
-      behind.length > 0 && `Not finished with them: ${behind.slice(0, 10).join(', ')}${behind.length > 10 ? ` and ${behind.length - 10} more` : ''}.`,
-      queues.queues.some((q) => q.jobs?.dead) && 'Dead jobs among them leave their queues. Only their dead letters stay.',
-      (cursors.more || queues.more) && 'Only the first 1,000 cursors and queues were checked.',
-    ],
-    async send() {
-      await call('POST', `${path}/trim`, {before: offset, topic_id: id});
-      return `${topic} now begins at offset ${offset}.`;
-    },
-  });
-}
-
 async function askToDelete(topic) {
   const t = await describeTopic(topic);
   askForName(topic, {
     title: `Delete ${topic}?`, action: 'Delete topic',
     text: [
-      `This permanently deletes ${t.keys === 'newest' ? 'up to ' : ''}${count(recordsOf(t), 'record')} (${size(t.bytes)})${consumersOf(t) && `, ${consumersOf(t)}`}.`,
+      `This permanently deletes ${t.keys ? 'up to ' : ''}${count(recordsOf(t), 'record')} (${size(t.bytes)})${consumersOf(t) && `, ${consumersOf(t)}`}.`,
       t.partitions && `All ${t.partitions} partitions are deleted.`,
       t.queues && `Dead letters stay in ${topic}.dead.`,
       'Producers get errors for an hour, unless you create the topic again.',
