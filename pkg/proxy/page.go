@@ -24,6 +24,7 @@ func (p *Proxy) newPage() (*adminpage.Page, error) {
 	}
 	if p.cfg.IsTailShown() {
 		conf.Tail = &adminpage.Tail{
+			Topic:  p.topic(),
 			Bounds: p.boundsForPage,
 			Read:   p.readForPage,
 

@@ -128,12 +128,12 @@ type templateData struct {
 	More   []Table        // the other tables, further down
 	Events []events.Event // newest first
 	Last   uint64         // id of the newest event; 0: there is none
-	Tail   bool
+	Tail   *Tail
 	NoTail string
 }
 
 func (p *Page) page(w http.ResponseWriter, _ *http.Request) {
-	s := templateData{View: p.cfg.View(), Tail: p.cfg.Tail != nil, NoTail: p.cfg.NoTail}
+	s := templateData{View: p.cfg.View(), Tail: p.cfg.Tail, NoTail: p.cfg.NoTail}
 	first := min(1, len(s.Tables))
 	s.Main = s.Tables[:first]
 	s.More = s.Tables[first:]

@@ -27,6 +27,7 @@ var ErrGone = errors.New("the record is no longer available")
 
 // Tail reads the newest records.
 type Tail struct {
+	Topic string
 	// Bounds returns the id of the topic, or 0 if that is unknown, and its range [lowest, next).
 	Bounds func() (id uint64, lowest, next record.Offset)
 	// Read reads one record. An error other than ErrGone is shown to the viewer.

@@ -5,6 +5,7 @@ const $ = (id) => document.getElementById(id);
 
 const eventsMost = 50;
 const recordsMost = 40;
+const silenceMs = 5000; // the process sends a view every second
 
 function set(node, text) {
   if (node.textContent !== text) node.textContent = text; // so that screen readers do not repeat unchanged text
@@ -101,7 +102,9 @@ function view(v) {
     return node;
   }, (node, f) => set(node.children[1], f.value));
   seen = v.at;
+  document.body.classList.remove('stale');
   say('Live, ' + v.at);
+  expectView();
 }
 
 // --- events ---
@@ -177,6 +180,7 @@ let last = Number(document.body.dataset.last);
 let seen = '';
 let sources = [];
 let again = 0;
+let silence = 0;
 let paused = false;
 
 function say(text) {
@@ -198,12 +202,26 @@ function open(url, handlers, lost) {
   sources.push(source);
 }
 
+function outdated(why) {
+  if (paused) return;
+  clearTimeout(silence);
+  document.body.classList.add('stale');
+  say(why + (seen ? '; this is from ' + seen : '') + '. Trying again.');
+}
+
 function lost() {
-  if (!paused) say('Not connected' + (seen ? '; this is from ' + seen : '') + '. Trying again.');
+  outdated('Not connected');
+}
+
+// A frozen process keeps its connections open, so only its silence tells.
+function expectView() {
+  clearTimeout(silence);
+  silence = setTimeout(outdated, silenceMs, 'The process does not respond');
 }
 
 function start() {
   stop();
+  expectView();
   open(`api/events?page=1&after=${last}`, {
     page: view,
     event: happened,
@@ -222,6 +240,7 @@ function start() {
 }
 
 function stop() {
+  clearTimeout(silence);
   clearTimeout(again);
   for (const s of sources) s.close();
   sources = [];

@@ -74,7 +74,10 @@ func (l *loop) addNodeEvents(was, n *NodeStatus) {
 	}
 	change(was.Draining, n.Draining, "draining", events.Info, "drains: it gets no new requests", "is no longer draining")
 	change(was.Ejected, n.Ejected, "ejected", events.Warning, "ejected: the proxy suspends it because requests failed on it: "+n.Failure, "is no longer ejected: the proxy tries it again")
-	change(was.SlowReason != "", n.SlowReason != "", "slow", events.Warning, "slow: the proxy avoids it, because "+n.SlowEvidence, "is no longer avoided as slow")
+	// A verdict also ends when the node stops responding, which is no recovery.
+	if n.SlowReason != "" || n.Readable || n.Leader {
+		change(was.SlowReason != "", n.SlowReason != "", "slow", events.Warning, "slow: the proxy avoids it, because "+n.SlowEvidence, "is no longer avoided as slow")
+	}
 	change(was.CutOff, n.CutOff, "cut_off", events.Warning, "cut off: it does not know the current leader, so the proxy does not read from it", "is not cut off any more")
 	isBehind := func(n *NodeStatus) bool { return l.c.cfg.MaxLag > 0 && n.Watched && n.Lag > l.c.cfg.MaxLag }
 	change(isBehind(was), isBehind(n), "behind", events.Warning, "is too far behind to be read from", "has caught up")

@@ -21,6 +21,7 @@ func TestEachChangeCausesItsEvents(t *testing.T) {
 	leads := func(s *NodeStatus) { s.Leader = true }
 	down := func(s *NodeStatus) { s.Connection = "TRANSIENT_FAILURE" }
 	connecting := func(s *NodeStatus) { s.Connection = "CONNECTING" }
+	isSlow := func(s *NodeStatus) { s.SlowReason = "probes" }
 	status := func(term uint64, ns ...NodeStatus) *Status { return &Status{ClusterID: "c", Term: term, Nodes: ns} }
 
 	for _, c := range []struct {
@@ -45,6 +46,9 @@ func TestEachChangeCausesItsEvents(t *testing.T) {
 		{"a node drains", status(1, n("a")), status(1, n("a", func(s *NodeStatus) { s.Draining = true })), []string{"draining a"}},
 		{"a node is ejected", status(1, n("a")), status(1, n("a", func(s *NodeStatus) { s.Ejected, s.Failure = true, "broken" })), []string{"ejected a: broken"}},
 		{"an ejection ends", status(1, n("a", func(s *NodeStatus) { s.Ejected = true })), status(1, n("a")), []string{"ejected_over a"}},
+		{"a node is slow", status(1, n("a")), status(1, n("a", isSlow)), []string{"slow a"}},
+		{"a slow node recovers", status(1, n("a", isSlow)), status(1, n("a", func(s *NodeStatus) { s.Readable = true })), []string{"slow_over a"}},
+		{"a slow node stops responding", status(1, n("a", isSlow)), status(1, n("a", down)), []string{"unreachable a"}},
 		{"cut off", status(1, n("a")), status(1, n("a", func(s *NodeStatus) { s.CutOff = true })), []string{"cut_off a"}},
 		{"too far behind", status(1, n("a", func(s *NodeStatus) { s.Lag = 100 })), status(1, n("a", func(s *NodeStatus) { s.Lag = 101 })), []string{"behind a"}},
 		{"caught up", status(1, n("a", func(s *NodeStatus) { s.Lag = 101 })), status(1, n("a")), []string{"behind_over a"}},
