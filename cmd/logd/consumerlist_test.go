@@ -27,7 +27,7 @@ func TestListsHaveOneRowForEachConsumer(t *testing.T) {
 	require.Regexp(t, `\nt:10 +a +0 +1 `, s.ok("cursor list -topic t -partitions"))
 	require.Regexp(t, `PARTITIONS\nt +q +3 .* 12\n$`, s.ok("queue list"))
 	s.ok("queue pause -topic t:10 q")
-	require.Regexp(t, `\nt +q .* true .* 12\n$`, s.ok("queue list"))
+	require.Regexp(t, `\nt +q .* only t:10 .* 12\n$`, s.ok("queue list"))
 	require.Regexp(t, `\nt:0 +q .* false `, s.ok("queue list -topic t:0"))
 	var each []cursorJSON
 	require.NoError(t, json.Unmarshal([]byte(s.ok("cursor list -format json")), &each))

@@ -23,8 +23,9 @@ func cursorListCommand() cli.Command {
 		Long: `Lists the cursors of the topics on which you have a permission. -address is a proxy or any node.
 
 NEXT is the offset of the first record that is not committed. LAG counts those records, and
-OLDEST is the age of the first. OWNED says whether an exclusive stream reads. A cursor has one
-row, with the sums of its PARTITIONS. Each of those has its own NEXT, which -partitions shows.` + heldHelp,
+OLDEST is the age of the first. OWNED says whether an exclusive stream reads. STANDBYS appears
+while further readers wait to take over. A cursor has one row, with the sums of its PARTITIONS.
+Each of those has its own NEXT, which -partitions shows.` + heldHelp,
 		Examples: `cursor list
 cursor list -topic orders -partitions
 cursor list -topic orders -format json`,
@@ -54,8 +55,8 @@ func cursorDescribeCommand() cli.Command {
 		Name:     "cursor describe",
 		Synopsis: "Show a cursor's lag in all partitions together",
 		Args:     "<cursor>",
-		Long: `Shows the figures of 'logd cursor list' for one cursor. The lag is the sum over the partitions
-that have the cursor, unless -topic names one. -address is a proxy or any node.`,
+		Long: `Shows the figures of 'logd cursor list' for one cursor. The lag is the sum over its partitions,
+unless -topic names one. -address is a proxy or any node.`,
 		Examples: `cursor describe -topic orders billing`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			return consumerAction(fs, env, cursorKind, describeCursor)
@@ -78,6 +79,7 @@ func describeCursor(ctx context.Context, c *consumerCall) error {
 			{Name: "Lag", Value: s.lagText(s.Next, s.Partitions)},
 			{Name: "Oldest", Value: s.oldest()},
 			{Name: "Owned", Value: fmt.Sprint(s.Owned)},
+			{Name: "Standbys", Value: fmt.Sprint(s.Standbys)},
 		}, heldFacts(s.Held)...))
 	})
 }
@@ -181,6 +183,7 @@ type (
 		Next uint64 `json:"next_offset"`
 		lagJSON
 		Owned      bool   `json:"owned"`
+		Standbys   uint32 `json:"standbys,omitempty"`
 		Partitions uint32 `json:"partitions,omitempty"` // if set, the offsets and the lag are sums
 	}
 	rewindResult struct {
@@ -191,11 +194,15 @@ type (
 )
 
 func newCursorJSON(c *logv1.Cursor) cursorJSON {
-	return cursorJSON{consumerJSON{c.GetTopic(), c.GetName()}, c.GetNext(), newLagJSON(c.GetLag(), c.GetLagMs(), c.GetHeld()), c.GetOwned(), c.GetPartitions()}
+	return cursorJSON{consumerJSON{c.GetTopic(), c.GetName()}, c.GetNext(), newLagJSON(c.GetLag(), c.GetLagMs(), c.GetHeld()), c.GetOwned(), c.GetStandbys(), c.GetPartitions()}
 }
 
 func writeCursors(w io.Writer, format cli.Format, cursors []*logv1.Cursor) error {
 	header := []string{"TOPIC", "CURSOR", "NEXT", "LAG", "OLDEST", "OWNED"}
+	showsStandbys := slices.ContainsFunc(cursors, func(c *logv1.Cursor) bool { return c.GetStandbys() > 0 })
+	if showsStandbys {
+		header = append(header, "STANDBYS")
+	}
 	showsCounts := hasSums(cursors)
 	if showsCounts {
 		header = append(header, "PARTITIONS")
@@ -208,6 +215,9 @@ func writeCursors(w io.Writer, format cli.Format, cursors []*logv1.Cursor) error
 			next = "" // a sum of offsets names no record
 		}
 		cells := []any{s.Topic, s.Name, next, s.Lag, s.oldest(), s.Owned}
+		if showsStandbys {
+			cells = append(cells, s.Standbys)
+		}
 		if showsCounts {
 			cells = append(cells, max(s.Partitions, 1))
 		}

@@ -33,7 +33,7 @@ func TestGroupCommands(t *testing.T) {
 		require.Regexp(t, `LAG\nshop:2fbilling +classic +Stable +1 +2\n$`, s.ok("group list -topic orders"))
 		text := s.ok("group describe shop/billing")
 		require.Regexp(t, `"my app\\x1b" +\S+ +2 +orders:0-10\n`, text)
-		require.Regexp(t, `\norders +9 +- +0 +- +- .*\norders +10 +1 +3 +2 `, text)
+		require.Regexp(t, `\norders +9 +- +0 +0 +- .*\norders +10 +1 +3 +2 `, text)
 		require.NotContains(t, text, "\x1b")
 	}
 	require.Regexp(t, `(?s)"id": "shop/billing".*"committed_offset": null.*"committed_offset": 1`, user.ok("group describe -format json shop:2fbilling"))

@@ -112,12 +112,11 @@ func (d groupDescription) memberRows() *cli.Rows {
 func (d groupDescription) partitionRows() *cli.Rows {
 	rows := cli.NewRows(withHeld([]string{"TOPIC", "PARTITION", "COMMITTED", "NEXT", "LAG", "OLDEST", "MEMBER"}, d.Held > 0, "HELD")...)
 	for _, p := range d.Partitions {
-		var committed, lag string
+		var committed string
 		if p.Committed != nil {
 			committed = fmt.Sprint(*p.Committed)
-			lag = fmt.Sprint(p.Lag)
 		}
-		cells := []any{p.Topic, p.Partition, committed, p.Next, lag, p.oldest(), quoteUnusual(p.MemberID)}
+		cells := []any{p.Topic, p.Partition, committed, p.Next, p.Lag, p.oldest(), quoteUnusual(p.MemberID)}
 		rows.Add(withHeld[any](cells, d.Held > 0, p.Held)...)
 	}
 	return rows

@@ -32,8 +32,8 @@ with workers, WAITING the idle workers, and DEAD all dead letters so far, also r
 LOST counts the jobs whose records were deleted before they were finished. The other columns
 count the jobs in the states that 'logd queue jobs -h' explains.
 
-A queue has one row, with the sums of its PARTITIONS. PAUSED is that of the first. With
--partitions each has a row, and a worker that waits for all of them counts in each.` + heldHelp,
+A queue has one row, with the sums of its PARTITIONS. If only some are paused, PAUSED names
+them. With -partitions each has a row, and a worker that waits for all of them counts in each.` + heldHelp,
 		Examples: `queue list
 queue list -topic orders -format json`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
@@ -300,7 +300,8 @@ type (
 		SkipOverlap bool   `json:"skip_overlap"`
 		RateBurst   uint32 `json:"rate_burst"`
 
-		Partitions uint32 `json:"partitions,omitempty"`
+		Partitions       uint32   `json:"partitions,omitempty"`
+		PausedPartitions []uint32 `json:"paused_partitions,omitempty"` // set while others deliver
 	}
 	jobCountsJSON struct {
 		Ready     uint64 `json:"ready"`
@@ -328,7 +329,7 @@ func newQueueJSON(q *logv1.Queue) queueJSON {
 		Lease: float64(s.GetLeaseMs()) / 1000, MaxAttempts: s.GetMaxAttempts(), MaxInFlight: s.GetMaxInFlight(), ByKey: s.GetByKey(), Paused: s.GetPaused(),
 		RateLimit: s.GetRateLimit(), RatePeriod: float64(s.GetRatePeriodMs()) / 1000, Cron: s.GetCron(), CronZone: s.GetCronZone(),
 		Unique: s.GetUnique(), SkipOverlap: s.GetSkipOverlap(), RateBurst: s.GetRateBurst(),
-		Partitions: q.GetPartitions(),
+		Partitions: q.GetPartitions(), PausedPartitions: q.GetPausedPartitions(),
 	}
 	if q.GetNextTick() != 0 {
 		out.NextTick = time.Unix(0, q.GetNextTick()).UTC()
@@ -352,7 +353,7 @@ func writeQueues(w io.Writer, format cli.Format, queues []*logv1.Queue) error {
 	showsHeld := isAnyHeld(queues)
 	header = withHeld(header, showsHeld, "HELD")
 	return cli.WriteList(w, format, queues, newQueueJSON, header, func(s queueJSON) []any {
-		cells := []any{s.Topic, s.Name, s.Lag, s.oldest(), s.InFlight, s.Waiting, s.Dead, s.Paused, s.Skipped}
+		cells := []any{s.Topic, s.Name, s.Lag, s.oldest(), s.InFlight, s.Waiting, s.Dead, s.pausedText(), s.Skipped}
 		if s.queueJobsJSON != nil {
 			cells = append(cells, s.Jobs.Ready, s.Jobs.Scheduled, s.Jobs.Delayed, s.Jobs.Blocked, s.Jobs.Dead)
 		}
@@ -394,8 +395,16 @@ func writeQueue(w io.Writer, format cli.Format, title string, q *logv1.Queue) er
 		{Name: "Lease", Value: cli.AgeText(s.Lease)},
 		{Name: "Max Attempts", Value: fmt.Sprint(s.MaxAttempts)},
 		{Name: "By Key", Value: fmt.Sprint(s.ByKey)},
-		{Name: "Paused", Value: fmt.Sprint(s.Paused)},
+		{Name: "Paused", Value: s.pausedText()},
 	}, settings, s.optionalFacts()))
+}
+
+// pausedText returns true, false, or the paused partitions, like "only orders:0-2,7".
+func (s *queueJSON) pausedText() string {
+	if len(s.PausedPartitions) > 0 {
+		return "only " + s.Topic + ":" + numberRanges(s.PausedPartitions)
+	}
+	return fmt.Sprint(s.Paused)
 }
 
 // optionalFacts returns the settings that are shown only while they are on.

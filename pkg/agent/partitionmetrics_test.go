@@ -8,7 +8,7 @@ import (
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 
-func TestMetricsSumATopicAndNameThePartitionsOfACursor(t *testing.T) {
+func TestMetricsSumThePartitionsOfATopicAndACursor(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	c := w.config("n1", 1)
@@ -23,6 +23,6 @@ func TestMetricsSumATopicAndNameThePartitionsOfACursor(t *testing.T) {
 		require.NoError(t, err)
 	}
 	o.awaitPage("/metrics", `\nlogd_topic_records_total{topic="orders"} 7\n`,
-		`\nlogd_consumer_lag_records{[^}]*topic="orders:0"} 3\n`, `\nlogd_consumer_lag_records{[^}]*topic="orders:1"} 4\n`)
+		`\nlogd_consumer_lag_records{[^}]*topic="orders"} 7\n`, `\nlogd_consumers_max_lag_records 7\n`)
 	o.awaitPage("/", `(?s)data-key="orders".*>7<`)
 }

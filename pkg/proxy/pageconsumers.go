@@ -39,7 +39,8 @@ func (p *Proxy) consumersForPage(ctx context.Context) (all []adminpage.Consumer,
 		more = page.GetMore()
 		for _, q := range page.GetQueues() {
 			all = append(all, adminpage.Consumer{
-				Topic: q.GetTopic(), Name: q.GetName(), Partitions: int(q.GetPartitions()), Queue: true, Paused: q.GetSettings().GetPaused(),
+				Topic: q.GetTopic(), Name: q.GetName(), Partitions: int(q.GetPartitions()), Queue: true,
+				Paused: q.GetSettings().GetPaused(), PausedPartitions: len(q.GetPausedPartitions()),
 				Lag: q.GetLag(), Held: q.GetHeld(), Age: time.Duration(q.GetLagMs()) * time.Millisecond, Dead: q.GetDead(), Skipped: q.GetSkipped(),
 				FromLeader: true, InFlight: int(q.GetInFlight()), Waiting: int(q.GetWaiting()), Jobs: jobsForPage(q.GetJobs()),
 			})

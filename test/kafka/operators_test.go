@@ -93,18 +93,18 @@ func TestOperatorsSeeGroups(t *testing.T) {
 
 	t.Run("lists", func(t *testing.T) {
 		require.Regexp(t, `"id":"007".*"id":"a b"[^}]*}],"more":true`, get(t, http.StatusOK, "?n=2"))
-		for query, lag := range map[string]int{"after=a:20b": 6, "contains=P/": 6, "topic=orders": 3, "topic=orders:10": 2, "topic=orders:0": 0} {
+		for query, lag := range map[string]int{"after=a:20b": 6, "contains=P/": 6, "topic=orders": 3, "topic=orders:10": 2, "topic=orders:1": 0} {
 			require.JSONEq(t, fmt.Sprintf(`{"more":false,"groups":[{"name":"shop:2f:ff","id":"shop/\ufffd","type":"classic","state":"Stable",
 "protocol_type":"consumer","assignor":"p\ufffd","generation":1,"member_count":1,"lag":%d}]}`, lag), get(t, http.StatusOK, "?"+query), query)
 		}
-		require.Contains(t, get(t, http.StatusOK, "?topic=orders:1"), `"groups":[]`)
+		require.Contains(t, get(t, http.StatusOK, "?topic=default"), `"groups":[]`)
 	})
 	t.Run("members and pages of partitions", func(t *testing.T) {
-		first := get(t, http.StatusOK, shop+"?n=2")
+		first := get(t, http.StatusOK, shop+"?n=3")
 		require.Contains(t, first, `"client_id":"test"`)
 		require.Contains(t, first, `"lag":3,"assignments":[{"topic":"orders","partitions":[0,10]},{"topic":"secret","partitions":[2]}]`)
 		require.Regexp(t, `"partition":0,"next_offset":0,.*"member_id":"test-.*"partition":2,"committed_offset":1,"next_offset":2,"lag":1,"lag_ms":\d+}],"more":true`, first)
-		require.Regexp(t, `\[{"topic":"orders","partition":10,.*"more":false`, get(t, http.StatusOK, shop+"?after=orders:2"))
+		require.Regexp(t, `\[{"topic":"orders","partition":10,.*"more":false`, get(t, http.StatusOK, shop+"?after=orders:9"))
 		for _, path := range []string{"/007", "/a%20b"} {
 			require.Contains(t, get(t, http.StatusOK, path), `"assignments":[],"opaque_assignment":true}],"partitions":[]`)
 		}

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"time"
+
+	"github.com/logd-io/logd/internal/wire/record"
 )
 
 // farAhead is beyond any due time that matters. A lag measured then says when a scheduled job begins to age.
@@ -31,7 +33,9 @@ func (c *surveyedConsumer) ageAt(now time.Time) time.Duration {
 }
 
 // agesByOffset is false for a queue with rows: a scheduled job ages from its due time.
-func (c *surveyedConsumer) agesByOffset() bool { return c.JobRows == 0 && !c.isRedrive() }
+func (c *surveyedConsumer) agesByOffset() bool {
+	return c.JobRows == 0 && !isRedrive(c.Consumer.Consumer)
+}
 
 // slowest returns the first of a topic's consumers that ages by its offset, or nil.
 func slowest(consumers []*surveyedConsumer) *surveyedConsumer {
@@ -41,53 +45,66 @@ func slowest(consumers []*surveyedConsumer) *surveyedConsumer {
 	return nil
 }
 
-// oldest returns the consumers with the oldest lag. Apart from queues with rows, only the topics with the oldest lag can have them.
-func (s *Surveyor) oldest(among map[string][]*surveyedConsumer, now time.Time) []*surveyedConsumer {
-	byAge := func(a, b *surveyedConsumer) int { return thenByName(cmp.Compare(b.ageAt(now), a.ageAt(now)), a, b) }
-	estimated := newRanking(maxExactAges, byAge)
-	topics := newRanking(maxOldest, byAge)
-	oldest := newRanking(maxOldest, byAge)
-	for _, consumers := range among {
+// measureOldest makes the ages exact that can rank a consumer among the oldest. Apart from queues with rows, such a consumer is
+// among the slowest of a partition, in one of the topics with the oldest lag.
+func (s *Surveyor) measureOldest(now time.Time) {
+	isOlder := func(a, b *surveyedConsumer) int {
+		return cmp.Or(cmp.Compare(b.ageAt(now), a.ageAt(now)), a.CompareListed(b.Consumer.Consumer))
+	}
+	estimated := newRanking(maxExactAges, isOlder)
+	partitions := newRanking(maxExactAges, isOlder)
+	for _, consumers := range s.topics {
 		if c := slowest(consumers); c != nil && c.needsAge() {
 			estimated.add(c)
-		} else if c != nil {
-			topics.add(c)
+		} else if c != nil && c.Records > 0 {
+			partitions.add(c)
 		}
 		for _, c := range consumers {
 			if c.JobRows > 0 {
 				s.measureAge(c, now)
-				oldest.add(c)
 			}
 		}
 	}
 	for _, c := range estimated.best {
 		s.measureAge(c, now)
-		topics.add(c)
+		partitions.add(c)
 	}
-	for _, last := range topics.best {
-		for _, c := range firstOf(filter(among[last.Topic], (*surveyedConsumer).agesByOffset), maxOldest) {
+	topics := map[string]bool{}
+	for _, last := range partitions.best {
+		topics[record.BaseTopic(last.Topic)] = true
+		if len(topics) > maxOldest {
+			return
+		}
+		for _, c := range firstOf(filter(s.topics[last.Topic], (*surveyedConsumer).agesByOffset), maxOldest) {
 			s.measureAge(c, now)
-			oldest.add(c)
 		}
 	}
-	return oldest.best
 }
 
-// copyWithAges returns copies, which later surveys leave alone.
-func (s *Surveyor) copyWithAges(consumers []*surveyedConsumer, now time.Time) (copies []*surveyedConsumer) {
-	for _, c := range consumers {
-		s.measureAge(c, now)
-		shown := *c
-		shown.Age = c.ageAt(now)
-		copies = append(copies, &shown)
+// setAge sets the Age of w to the highest that is known of its partitions.
+func (w *wholeConsumer) setAge(now time.Time) {
+	w.Age = 0
+	for _, c := range w.partitions {
+		w.Age = max(w.Age, c.ageAt(now))
 	}
-	return copies
 }
+
+// measureAges makes the ages of some consumers exact.
+func (s *Surveyor) measureAges(consumers []*wholeConsumer, now time.Time) {
+	for _, w := range consumers {
+		for _, c := range w.partitions {
+			s.measureAge(c, now)
+		}
+		w.setAge(now)
+	}
+}
+
+func byAge(a, b *wholeConsumer) int { return thenByName(cmp.Compare(b.Age, a.Age), a, b) }
 
 // thenByName breaks a tie, so that the same consumers keep their series.
-func thenByName(order int, a, b *surveyedConsumer) int {
+func thenByName(order int, a, b *wholeConsumer) int {
 	if order != 0 {
 		return order
 	}
-	return a.CompareListed(b.Consumer.Consumer)
+	return a.CompareListed(b.Consumer)
 }

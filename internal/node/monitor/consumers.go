@@ -38,7 +38,6 @@ type ConsumerCatalog struct {
 	Topics interface {
 		catalog.Journal
 		Find(topic string) (catalog.Topic, error)
-		ShownName(row string) string
 	}
 	Records interface {
 		Lowest(catalog.Topic) (record.Offset, error)
@@ -49,6 +48,8 @@ type ConsumerCatalog struct {
 		Of(topic string) []*machine.Consumer
 		QueuesOf(topic string) []*machine.Consumer
 		GroupsFrom(name string) iter.Seq[catalog.KafkaGroup]
+		AssignedTopics(*catalog.KafkaGroup) []string
+		Uncommitted(name record.Consumer, committed []*machine.Consumer) []*machine.Consumer
 		Backlog(t catalog.Topic, c *machine.Consumer, lowest record.Offset) (first record.Offset, _ catalog.Lag)
 		WholeLag(*machine.Consumer, time.Time) (catalog.Lag, error) // reads a record
 	}
@@ -59,24 +60,25 @@ func CatalogOf(c *catalog.Catalog) ConsumerCatalog {
 	return ConsumerCatalog{c, &c.Records, &c.Consumers}
 }
 
-// consumerStats holds the measurements of one consumer, or the totals of all consumers.
+// consumerStats holds the measurements of a consumer in one partition, or the sums of several.
 type consumerStats struct {
-	catalog.Lag // in the totals: the sum of the records, and the highest age
+	catalog.Lag
 	dispatch.Activity
 	dead, skipped uint64
 	jobs          jobs.Counts
+	lastDead      time.Time // when a survey last found more dead letters; zero: never
+	lastLoss      time.Time // see LossWatch.LastLoss
+	heldSince     time.Time // when a survey first found it held at this offset; zero: it is not held
 }
 
-// surveyedConsumer is a consumer with its stats. Only the copies in a survey have an Age.
+// surveyedConsumer is a consumer in one partition. Its Age is unset, since that changes without a new measurement.
 type surveyedConsumer struct {
 	*machine.Consumer
 	consumerStats
-	first     record.Offset // the offset of its first readable, unfinished record
-	lastDead  time.Time     // when a survey last found more dead letters; zero: never
-	lastLoss  time.Time     // see LossWatch.LastLoss
-	since     time.Time     // when its lag began; zero: unknown
-	heldSince time.Time     // when a survey first found it held at this offset; zero: it is not held
-	isExact   bool          // since is from the record, and not from the index
+	first   record.Offset // the offset of its first readable, unfinished record
+	since   time.Time     // when its lag began; zero: unknown
+	topicID uint64        // set in an uncommitted partition, which has no epoch to tell a recreated topic by
+	isExact bool          // since is from the record, and not from the index
 }
 
 // survey describes all cursors and queues of one moment. It is immutable once published.
@@ -85,59 +87,62 @@ type survey struct {
 	total           consumerStats
 	maxLag          uint64 // the highest lag in records
 	lost            uint64 // the skipped records of the queues
-	oldest, named   []*surveyedConsumer
-	shown           []*wholeConsumer // on the admin page
+	oldest, named   []*wholeConsumer
 	groups          groupSurvey
 }
 
 // measure makes a survey, which is incomplete if ctx has ended.
 func (s *Surveyor) measure(ctx context.Context, now time.Time) *survey {
 	s.refresh(ctx, now)
+	s.measureOldest(now)
+	s.uncommitted.beginSurvey()
 	v := new(survey)
-	all := make([]*surveyedConsumer, 0, len(s.topics))
-	failing := newRanking(maxFailing, func(a, b *surveyedConsumer) int { return thenByName(b.lastDead.Compare(a.lastDead), a, b) })
-	losing := newRanking(maxLosing, func(a, b *surveyedConsumer) int { return thenByName(b.lastLoss.Compare(a.lastLoss), a, b) })
-	held := newRanking(maxHeld, func(a, b *surveyedConsumer) int { return thenByName(a.heldSince.Compare(b.heldSince), a, b) })
-	first := newRanking(maxNamed, func(a, b *surveyedConsumer) int { return thenByName(0, a, b) })
-	for _, consumers := range s.topics {
-		for _, c := range consumers {
-			if c.Queue {
-				v.queues++
-				v.lost += c.skipped
-				s.measureQueue(c)
-			} else {
-				v.cursors++
-			}
-			if c.isRedrive() {
-				continue
-			}
-			all = append(all, c)
-			v.add(&c.consumerStats)
-			first.add(c)
-			if c.dead > 0 {
-				failing.add(c)
-			}
-			if c.Queue && c.skipped > 0 || !c.lastLoss.IsZero() {
-				losing.add(c)
-			}
-			if c.Held > 0 && now.Sub(c.heldSince) >= minNamedAge {
-				held.add(c)
-			}
+	oldest := newRanking(maxOldest, byAge)
+	failing := newRanking(maxFailing, func(a, b *wholeConsumer) int { return thenByName(b.lastDead.Compare(a.lastDead), a, b) })
+	losing := newRanking(maxLosing, func(a, b *wholeConsumer) int { return thenByName(b.lastLoss.Compare(a.lastLoss), a, b) })
+	held := newRanking(maxHeld, func(a, b *wholeConsumer) int { return thenByName(a.heldSince.Compare(b.heldSince), a, b) })
+	first := newRanking(maxNamed, func(a, b *wholeConsumer) int { return thenByName(0, a, b) })
+	all := s.sumPartitions()
+	for _, c := range all {
+		if c.Queue {
+			v.queues++
+			v.lost += c.skipped
+		} else {
+			v.cursors++
+		}
+		if isRedrive(c.Consumer) {
+			continue
+		}
+		s.addUncommitted(c, now)
+		c.setAge(now)
+		v.maxLag = max(v.maxLag, c.Records)
+		v.total.add(&c.consumerStats)
+		oldest.add(c)
+		first.add(c)
+		if c.dead > 0 {
+			failing.add(c)
+		}
+		if c.Queue && c.skipped > 0 || !c.lastLoss.IsZero() {
+			losing.add(c)
+		}
+		if c.Held > 0 && now.Sub(c.heldSince) >= minNamedAge {
+			held.add(c)
 		}
 	}
-	oldest := s.oldest(s.topics, now)
-	late := filter(oldest, func(c *surveyedConsumer) bool { return c.ageAt(now) >= minNamedAge })
-	v.oldest = s.copyWithAges(oldest, now)
-	v.named = s.copyWithAges(firstOf(union(late, failing.best, losing.best, held.best, first.best), maxNamed), now)
+	v.oldest = oldest.best
+	s.measureAges(v.oldest, now)
+	slices.SortFunc(v.oldest, byAge)
+	late := filter(v.oldest, func(c *wholeConsumer) bool { return c.Age >= minNamedAge })
+	v.named = firstOf(union(late, failing.best, losing.best, held.best, first.best), maxNamed)
+	s.measureAges(v.named, now)
 	for _, c := range slices.Concat(v.oldest, v.named) {
 		v.total.Age = max(v.total.Age, c.Age)
 	}
-	v.shown = s.wholeConsumers(v, now)
-	v.groups = s.surveyGroups(all)
+	v.groups = s.surveyGroups(all, now)
 	return v
 }
 
-func (c *surveyedConsumer) isRedrive() bool { return !c.Queue && adminpage.IsRedrive(c.Topic, c.Name) }
+func isRedrive(c record.Consumer) bool { return !c.Queue && adminpage.IsRedrive(c.Topic, c.Name) }
 
 // measureQueue sets the figures that change without an entry.
 func (s *Surveyor) measureQueue(c *surveyedConsumer) {
@@ -146,21 +151,24 @@ func (s *Surveyor) measureQueue(c *surveyedConsumer) {
 	c.jobs = s.Counts(c.Consumer, c.Lag)
 }
 
-func (v *survey) add(f *consumerStats) {
-	v.maxLag = max(v.maxLag, f.Records)
-	v.total.add(f)
-}
-
-// add adds the counts of f, and leaves the age.
+// add adds the counts of f. Of the times, it keeps the last dead letter and loss, and the longest hold.
 func (c *consumerStats) add(f *consumerStats) {
-	c.Records += f.Records
-	c.Held += f.Held
+	c.Add(f.Lag)
 	c.InFlight += f.InFlight
 	c.Waiting += f.Waiting
 	c.dead += f.dead
 	c.skipped += f.skipped
 	for state, n := range f.jobs {
 		c.jobs[state] += n
+	}
+	if f.lastDead.After(c.lastDead) {
+		c.lastDead = f.lastDead
+	}
+	if f.lastLoss.After(c.lastLoss) {
+		c.lastLoss = f.lastLoss
+	}
+	if f.Held > 0 && (c.heldSince.IsZero() || f.heldSince.Before(c.heldSince)) {
+		c.heldSince = f.heldSince
 	}
 }
 
@@ -263,16 +271,16 @@ func (s *Surveyor) count(t catalog.Topic, consumers []*surveyedConsumer) error {
 	return err
 }
 
-func firstOf(list []*surveyedConsumer, n int) []*surveyedConsumer { return list[:min(len(list), n)] }
+func firstOf[T any](list []T, n int) []T { return list[:min(len(list), n)] }
 
-func filter(list []*surveyedConsumer, keep func(*surveyedConsumer) bool) []*surveyedConsumer {
-	return slices.DeleteFunc(slices.Clone(list), func(c *surveyedConsumer) bool { return !keep(c) })
+func filter[T any](list []T, keep func(T) bool) []T {
+	return slices.DeleteFunc(slices.Clone(list), func(item T) bool { return !keep(item) })
 }
 
 // union concatenates the lists and drops duplicates. It takes quadratic time, so the lists must be short.
-func union(lists ...[]*surveyedConsumer) (all []*surveyedConsumer) {
+func union(lists ...[]*wholeConsumer) (all []*wholeConsumer) {
 	for _, c := range slices.Concat(lists...) {
-		if !slices.ContainsFunc(all, func(other *surveyedConsumer) bool { return other.Consumer == c.Consumer }) {
+		if !slices.Contains(all, c) {
 			all = append(all, c)
 		}
 	}

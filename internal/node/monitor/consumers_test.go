@@ -35,6 +35,9 @@ type fakeCatalog struct {
 	byTopic  map[string][]*machine.Consumer
 
 	heldTopic string // its consumers stand at an open record
+
+	assigned    map[string][]string          // the topics of each group
+	uncommitted map[record.Consumer][]string // partitions
 }
 
 func (e *fakeCatalog) ChangedSince(catalog.Bookmark, catalog.Scope) ([]string, catalog.Bookmark, bool) {
@@ -66,7 +69,14 @@ func (e *fakeCatalog) AppendedBy(_ catalog.Topic, offset record.Offset) (time.Ti
 
 func (e *fakeCatalog) GroupsFrom(string) iter.Seq[catalog.KafkaGroup] { return slices.Values(e.groups) }
 
-func (e *fakeCatalog) ShownName(row string) string { return row }
+func (e *fakeCatalog) AssignedTopics(g *catalog.KafkaGroup) []string { return e.assigned[g.Name] }
+
+func (e *fakeCatalog) Uncommitted(name record.Consumer, _ []*machine.Consumer) (starts []*machine.Consumer) {
+	for _, partition := range e.uncommitted[name] {
+		starts = append(starts, &machine.Consumer{Progress: entry.Progress{Consumer: record.Consumer{Topic: partition, Name: name.Name}}})
+	}
+	return starts
+}
 
 func (e *fakeCatalog) Find(string) (catalog.Topic, error) {
 	return catalog.Topic{Topic: machine.Topic{Floor: 100 + record.Position(e.deleted), Next: 1000}}, nil
@@ -152,7 +162,7 @@ func TestAHeldConsumerIsNamedButNotBehind(t *testing.T) {
 		s := e.surveyor()
 		v := s.survey()
 		require.Equal(t, catalog.Lag{Held: 800}, v.total.Lag)
-		require.Equal(t, []groupLag{{groupTopic{"held", "z"}, 0, 800}}, v.groups.lags)
+		require.Equal(t, []string{"z/held in 1: 0 and 800 held, 0s"}, describe(v.groups.lags))
 		require.NotEqual(t, "held", v.named[0].Name, "each reader of a running producer is held for a moment")
 
 		e.changed = []string{}

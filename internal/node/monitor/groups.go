@@ -3,7 +3,7 @@ package monitor
 import (
 	"cmp"
 	"slices"
-	"strings"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -19,62 +19,63 @@ const (
 	maxGroupLags   = 1000
 )
 
-type groupTopic struct{ group, topic string }
-
-type groupLag struct {
-	groupTopic
-	records, held uint64
-}
-
 // groupSurvey is the part of a survey about Kafka's groups.
 type groupSurvey struct {
 	named      []machine.Group
-	lags       []groupLag
+	lags       []*wholeConsumer
 	unnamedLag uint64
 }
 
-// surveyGroups sums the lags that the survey has counted, so it reads nothing from disk.
-func (s *Surveyor) surveyGroups(all []*surveyedConsumer) (v groupSurvey) {
+// surveyGroups takes the lags of the groups from all consumers, and adds those of the groups that have never committed in a topic.
+// The latter have no cursor, and stay out of the consumers' series and alerts: some applications never commit.
+func (s *Surveyor) surveyGroups(all map[record.Consumer]*wholeConsumer, now time.Time) (v groupSurvey) {
+	var lags []*wholeConsumer
 	isGroup := map[string]bool{}
 	for g := range s.Catalog.Consumers.GroupsFrom("") {
 		isGroup[g.Name] = g.HasRow
-		if g.MemberCount > 0 {
-			v.named = append(v.named, g.Group)
+		if g.MemberCount == 0 {
+			continue
+		}
+		v.named = append(v.named, g.Group)
+		for _, topic := range s.Catalog.Consumers.AssignedTopics(&g) {
+			if name := (record.Consumer{Topic: topic, Name: g.Name}); all[name] == nil {
+				w := &wholeConsumer{Consumer: name}
+				s.addUncommitted(w, now)
+				lags = append(lags, w)
+			}
 		}
 	}
 	// A group that keeps rebalancing stays among those that have changed last, and one that is stuck precedes them.
 	slices.SortFunc(v.named, func(a, b machine.Group) int {
 		return cmp.Or(cmp.Compare(rebalancing(b), rebalancing(a)), cmp.Compare(b.Version, a.Version))
 	})
-	v.named = v.named[:min(len(v.named), maxNamedGroups)]
+	v.named = firstOf(v.named, maxNamedGroups)
 
-	for _, c := range all {
-		if catalog.IsCommit(c.Consumer) {
-			isGroup[c.Name] = true
+	for _, w := range all {
+		if slices.ContainsFunc(w.partitions, func(c *surveyedConsumer) bool { return catalog.IsCommit(c.Consumer) }) {
+			isGroup[w.Name] = true
 		}
 	}
-	v.lags, v.unnamedLag = sumLags(all, isGroup)
+	for _, w := range all {
+		if !w.Queue && isGroup[w.Name] {
+			lags = append(lags, w)
+		}
+	}
+	v.lags, v.unnamedLag = highestLags(lags)
 	return v
 }
 
-// sumLags returns the highest lags of a group in a topic, and the sum of the others.
-func sumLags(all []*surveyedConsumer, isGroup map[string]bool) (_ []groupLag, rest uint64) {
-	sums := map[groupTopic]groupLag{}
-	for _, c := range all {
-		if !c.Queue && isGroup[c.Name] {
-			key := groupTopic{c.Name, record.BaseTopic(c.Topic)}
-			sums[key] = groupLag{key, sums[key].records + c.Records, sums[key].held + c.Held}
-		}
-	}
-	highest := newRanking(maxGroupLags, func(a, b groupLag) int {
-		return cmp.Or(cmp.Compare(b.records+b.held, a.records+a.held), strings.Compare(a.group, b.group), strings.Compare(a.topic, b.topic))
+// highestLags returns the highest lags of a group in a topic, and the sum of the others.
+func highestLags(lags []*wholeConsumer) (_ []*wholeConsumer, rest uint64) {
+	highest := newRanking(maxGroupLags, func(a, b *wholeConsumer) int {
+		return thenByName(cmp.Compare(b.Records+b.Held, a.Records+a.Held), a, b)
 	})
-	for _, lag := range sums {
+	for _, lag := range lags {
 		highest.add(lag)
-		rest += lag.records
+		rest += lag.Records
 	}
 	for _, lag := range highest.best {
-		rest -= lag.records
+		rest -= lag.Records
 	}
 	return highest.best, rest
 }
@@ -98,8 +99,8 @@ type groupMetrics struct {
 // GroupMetrics returns the metrics that name Kafka's groups.
 func GroupMetrics(s *Surveyor) prometheus.Collector {
 	m := &groupMetrics{surveyor: s}
-	m.lag = m.add("logd_kafka_group_lag_records", "Readable records that the group has not committed, in all partitions of the topic in which it has committed.", "group", "topic")
-	m.held = m.add("logd_kafka_group_held_records", "Further records of those partitions, which are open or wait behind an open one.", "group", "topic")
+	m.lag = m.add("logd_kafka_group_lag_records", "Readable records that the group has not committed, in all partitions of the topic. One without a commit counts from its lowest offset.", "group", "topic")
+	m.held = m.add("logd_kafka_group_held_records", "Further records of the topic, which are open or wait behind an open one.", "group", "topic")
 	m.unnamedLag = m.add("logd_kafka_unnamed_lag_records", "Uncommitted records of the groups and topics that have no series of their own.")
 	m.members = m.add("logd_kafka_group_members", "Members of the group.", "group")
 	m.generation = m.add("logd_kafka_group_generation", "Generation or epoch of the group. Each rebalance raises it.", "group")
@@ -119,8 +120,8 @@ func (m *groupMetrics) Collect(ch chan<- prometheus.Metric) {
 	v := latest.groups
 	gauge(ch, m.unnamedLag, float64(v.unnamedLag))
 	for _, lag := range v.lags {
-		gauge(ch, m.lag, float64(lag.records), lag.group, lag.topic)
-		gauge(ch, m.held, float64(lag.held), lag.group, lag.topic)
+		gauge(ch, m.lag, float64(lag.Records), lag.Name, lag.Topic)
+		gauge(ch, m.held, float64(lag.Held), lag.Name, lag.Topic)
 	}
 	for _, g := range v.named {
 		gauge(ch, m.members, float64(g.MemberCount), g.Name)

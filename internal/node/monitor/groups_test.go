@@ -34,9 +34,32 @@ func TestGroupsHaveWholeLagsAndBoundedSeries(t *testing.T) {
 
 		v := e.surveyor().survey().groups
 		require.Len(t, v.lags, maxGroupLags)
-		require.Equal(t, []groupLag{{groupTopic{"restored", "orders"}, 3000, 0}, {groupTopic{"g0", "views"}, 1, 0}}, v.lags[:2])
+		require.Equal(t, []string{"orders/restored in 300: 3000 and 0 held, 10s", "views/g0 in 1: 1 and 0 held, 1s"}, describe(v.lags[:2]))
 		require.EqualValues(t, 501, v.unnamedLag)
 		require.Len(t, v.named, maxNamedGroups)
 		require.Equal(t, []string{"g7", "g1498"}, []string{v.named[0].Name, v.named[1].Name})
+	})
+}
+
+func TestAPartitionWithoutACommitCountsFromItsStart(t *testing.T) {
+	testutil.Bubble(t, func(t *testing.T) {
+		e := fakeCatalog{
+			assigned:    map[string][]string{"new": {"orders"}, "begun": {"orders"}},
+			uncommitted: map[record.Consumer][]string{{Topic: "orders", Name: "new"}: {"orders", "orders:1"}, {Topic: "orders", Name: "begun"}: {"orders:1"}},
+		}
+		for name := range e.assigned {
+			e.groups = append(e.groups, catalog.KafkaGroup{Name: name, MemberCount: 1, HasRow: true})
+		}
+		e.add("orders", "begun", false, 997)
+		s := e.surveyor()
+		v := s.survey()
+		require.Equal(t, []string{"orders/new in 2: 1800 and 0 held, 0s", "orders/begun in 2: 903 and 0 held, 15m0s"}, describe(v.groups.lags))
+		require.Equal(t, describe(v.groups.lags[1:]), describe(v.named), "a group that never commits has no cursor")
+		require.Zero(t, v.total.skipped, "it has lost none of the records before the start")
+
+		e.changed = []string{}
+		e.lags = 0
+		require.Equal(t, describe(v.groups.lags), describe(s.survey().groups.lags))
+		require.Zero(t, e.lags, "the ages are read once")
 	})
 }

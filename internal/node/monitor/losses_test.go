@@ -38,7 +38,7 @@ func TestEachLostJobIsReportedOnce(t *testing.T) {
 		require.Contains(t, checkAfter(time.Minute), `queue "mail" of topic "b" has lost 3 `)
 		s := e.surveyor()
 		s.LastLoss = w.LastLoss
-		require.NotEmpty(t, filter(s.survey().named, func(c *surveyedConsumer) bool { return !c.lastLoss.IsZero() }))
+		require.NotEmpty(t, filter(s.survey().named, func(c *wholeConsumer) bool { return !c.lastLoss.IsZero() }))
 		e.deleted = 5
 		require.Empty(t, checkAfter(10*time.Second))
 		require.Contains(t, checkAfter(time.Minute), "has lost 2 ")

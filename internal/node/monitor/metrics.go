@@ -168,7 +168,7 @@ func ConsumerMetrics(s *Surveyor) prometheus.Collector {
 	m.allLost = m.add("logd_consumers_lost_jobs", "Jobs of all existing queues that retention deleted unfinished.")
 	m.jobs = m.add("logd_consumer_jobs", "Jobs of the queue by state.", "topic", "kind", "consumer", "state")
 	named := func(name, help string) *prometheus.Desc { return m.add(name, help, "topic", "kind", "consumer") }
-	m.lag = named("logd_consumer_lag_records", "Readable records that the cursor or queue has not finished, including jobs that are not due.")
+	m.lag = named("logd_consumer_lag_records", "Readable records that the cursor or queue has not finished in all partitions, including jobs that are not due.")
 	m.held = named("logd_consumer_held_records", "Records that the cursor or queue cannot read yet, since they are open or wait behind an open one. They count in no lag and no state of jobs.")
 	m.age = named("logd_consumer_lag_seconds", "Age of the oldest readable record that the cursor or queue has not finished. A scheduled job ages from its due time.")
 	m.skipped = named("logd_consumer_skipped_records", "Records that retention deleted unfinished. A cursor's count resets at its next commit.")
@@ -203,7 +203,7 @@ func (m *consumerMetrics) Collect(ch chan<- prometheus.Metric) {
 	gauge(ch, m.allLost, float64(v.lost))
 	jobGauges(ch, m.allJobs, v.total.jobs)
 	for _, c := range v.named {
-		labels := []string{m.surveyor.Catalog.Topics.ShownName(c.Topic), c.Kind(), c.Name}
+		labels := []string{c.Topic, c.Kind(), c.Name}
 		gauge(ch, m.lag, float64(c.Records), labels...)
 		gauge(ch, m.held, float64(c.Held), labels...)
 		gauge(ch, m.age, c.Age.Seconds(), labels...)
@@ -214,7 +214,7 @@ func (m *consumerMetrics) Collect(ch chan<- prometheus.Metric) {
 			gauge(ch, m.lastLoss, float64(max(c.lastLoss.Unix(), 0)), labels...)
 			jobGauges(ch, m.jobs, c.jobs, labels...)
 			gauge(ch, m.inFlight, float64(c.InFlight), labels...)
-			gauge(ch, m.waiting, float64(c.IdleWorkers()), labels...)
+			gauge(ch, m.waiting, float64(c.Waiting), labels...)
 		}
 	}
 }

@@ -38,8 +38,9 @@ type Surveyor struct {
 	Clock    func() time.Time // the clock that timestamps records
 
 	// Only the goroutine of Run uses these.
-	agenda *catalog.Agenda
-	topics map[string][]*surveyedConsumer // each sorted by first
+	agenda      *catalog.Agenda
+	topics      map[string][]*surveyedConsumer // by partition; each sorted by first
+	uncommitted uncommitted
 
 	mu              sync.Mutex // guards all below
 	last            *survey
@@ -131,9 +132,10 @@ func (s *Surveyor) ForPage(context.Context) (shown []adminpage.Consumer, _ error
 	if v == nil || age > staleSurveyAge {
 		return nil, errors.New("the survey of the consumers is still running")
 	}
-	for _, c := range v.shown {
+	for _, c := range union(v.oldest, v.named) {
 		shown = append(shown, adminpage.Consumer{
-			Topic: c.Topic, Name: c.Name, Partitions: c.partitions, Queue: c.Queue, Paused: c.isPaused,
+			Topic: c.Topic, Name: c.Name, Partitions: len(c.partitions), Queue: c.Queue,
+			Paused: c.paused == len(c.partitions), PausedPartitions: c.paused,
 			Lag: c.Records, Held: c.Held, Age: c.Age, Dead: c.dead, Skipped: c.skipped,
 			FromLeader: view.IsLeader, InFlight: c.InFlight, Waiting: c.Waiting,
 			Jobs: &adminpage.Jobs{Ready: c.jobs[jobs.Ready], Scheduled: c.jobs[jobs.Scheduled], Delayed: c.jobs[jobs.Delayed], Blocked: c.jobs[jobs.Blocked], Dead: c.jobs[jobs.Dead]},

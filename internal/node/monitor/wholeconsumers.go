@@ -1,96 +1,85 @@
 package monitor
 
 import (
-	"cmp"
-	"maps"
-	"slices"
 	"time"
 
+	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
-// wholeConsumer is a cursor or a queue with the sums of its partitions, and the highest age.
+// wholeConsumer is a cursor or a queue with the sums of its partitions. Each survey makes new ones.
 type wholeConsumer struct {
 	record.Consumer // with the bare name of its topic
 	consumerStats
-	partitions int
-	isPaused   bool // in any partition
+	partitions []*surveyedConsumer // later surveys change them, so readers of a survey use only their number
+	paused     int                 // how many partitions are paused
 }
 
-func (w *wholeConsumer) addPartition(c *surveyedConsumer, now time.Time) {
+func (w *wholeConsumer) addPartition(c *surveyedConsumer) {
 	w.add(&c.consumerStats)
-	w.Age = max(w.Age, c.ageAt(now))
-	w.partitions++
-	w.isPaused = w.isPaused || c.Paused
+	w.partitions = append(w.partitions, c)
+	if c.Paused {
+		w.paused++
+	}
 }
 
-// wholeConsumers returns the consumers for the admin page: those of v, and enough others that the partitions of one
-// consumer cannot take all of the page's rows.
-func (s *Surveyor) wholeConsumers(v *survey, now time.Time) []*wholeConsumer {
-	sums, unpartitioned := s.sumPartitions(now)
-	oldest := v.oldest
-	if len(sums) > 0 {
-		oldest = s.oldest(unpartitioned, now)
-	}
-	shown := map[record.Consumer]*wholeConsumer{}
-	for _, c := range slices.Concat(oldest, v.named) {
-		name := c.wholeName()
-		w := sums[name]
-		if w == nil {
-			w = &wholeConsumer{Consumer: name}
-			w.addPartition(c, now)
-		}
-		shown[name] = w
-	}
-	oldestSums := newRanking(maxOldest, func(a, b *wholeConsumer) int { return cmp.Or(cmp.Compare(b.Age, a.Age), a.Compare(b.Consumer)) })
-	for _, w := range sums {
-		oldestSums.add(w)
-	}
-	for _, w := range oldestSums.best {
-		shown[w.Consumer] = w
-	}
-	return slices.Collect(maps.Values(shown))
-}
-
-// sumPartitions returns the sums of the consumers of partitioned topics, and the consumers of the other topics.
-//
-// It reads at most maxExactAges records for ages. A consumer keeps its age until it moves, so later surveys reach the rest.
-func (s *Surveyor) sumPartitions(now time.Time) (sums map[record.Consumer]*wholeConsumer, unpartitioned map[string][]*surveyedConsumer) {
-	isPartitioned := map[string]bool{}
-	for name := range s.topics {
-		if base := record.BaseTopic(name); base != name {
-			isPartitioned[base] = true
-		}
-	}
-	if len(isPartitioned) == 0 {
-		return nil, s.topics
-	}
-	sums = map[record.Consumer]*wholeConsumer{}
-	unpartitioned = map[string][]*surveyedConsumer{}
-	reads := 0
-	for topic, consumers := range s.topics {
-		if !isPartitioned[record.BaseTopic(topic)] {
-			unpartitioned[topic] = consumers
-			continue
-		}
+// sumPartitions returns each cursor and queue under the bare name of its topic.
+func (s *Surveyor) sumPartitions() map[record.Consumer]*wholeConsumer {
+	sums := make(map[record.Consumer]*wholeConsumer, len(s.topics))
+	for partition, consumers := range s.topics {
+		topic := record.BaseTopic(partition)
 		for _, c := range consumers {
-			if c.isRedrive() {
-				continue
+			if c.Queue {
+				s.measureQueue(c)
 			}
-			if c.needsAge() && reads < maxExactAges {
-				reads++
-				s.measureAge(c, now)
-			}
-			name := c.wholeName()
+			name := record.Consumer{Topic: topic, Name: c.Name, Queue: c.Queue}
 			if sums[name] == nil {
 				sums[name] = &wholeConsumer{Consumer: name}
 			}
-			sums[name].addPartition(c, now)
+			sums[name].addPartition(c)
 		}
 	}
-	return sums, unpartitioned
+	return sums
 }
 
-func (c *surveyedConsumer) wholeName() record.Consumer {
-	return record.Consumer{Topic: record.BaseTopic(c.Topic), Name: c.Name, Queue: c.Queue}
+// uncommitted holds, by partition, the lag of a Kafka group that has no commit there. It is the same for all such groups.
+// The agenda passes over a partition without cursors, so each survey counts these again.
+type uncommitted struct{ current, earlier map[string]*surveyedConsumer }
+
+func (u *uncommitted) beginSurvey() {
+	u.earlier = u.current
+	u.current = map[string]*surveyedConsumer{}
+}
+
+// addUncommitted adds the partitions in which a Kafka group has yet to commit.
+func (s *Surveyor) addUncommitted(w *wholeConsumer, now time.Time) {
+	committed := make([]*machine.Consumer, len(w.partitions))
+	for i, c := range w.partitions {
+		committed[i] = c.Consumer
+	}
+	for _, start := range s.Catalog.Consumers.Uncommitted(w.Consumer, committed) {
+		if s.uncommitted.current[start.Topic] == nil {
+			s.uncommitted.current[start.Topic] = s.countUncommitted(start, now)
+		}
+		w.addPartition(s.uncommitted.current[start.Topic])
+	}
+}
+
+func (s *Surveyor) countUncommitted(start *machine.Consumer, now time.Time) *surveyedConsumer {
+	c := &surveyedConsumer{Consumer: start}
+	t, err := s.Catalog.Topics.Find(start.Topic)
+	if err != nil { // the topic has just been deleted
+		return c
+	}
+	_ = s.count(t, []*surveyedConsumer{c}) // a corrupt index has an alarm of its own
+	c.skipped = 0                          // the group has not passed the deleted records; it begins after them
+	if c.Held > 0 {
+		c.heldSince = now
+	}
+	if was := s.uncommitted.earlier[start.Topic]; was != nil && was.topicID == t.ID {
+		c.inherit(was, &t, now)
+	}
+	c.topicID = t.ID
+	s.measureAge(c, now)
+	return c
 }

@@ -20,13 +20,14 @@ const behindAfter = 15 * time.Minute
 
 // Consumer is what the page shows of a cursor or a queue.
 type Consumer struct {
-	Topic, Name   string
-	Partitions    int // if above 1, the figures are the sums of so many
-	Queue, Paused bool
-	Lag           uint64        // records
-	Held          uint64        // further records, which wait for a transaction
-	Age           time.Duration // the age of the oldest unfinished record
-	Dead, Skipped uint64
+	Topic, Name      string
+	Partitions       int // if above 1, the figures are the sums of so many
+	Queue, Paused    bool
+	PausedPartitions int           // matters unless all are, which Paused says
+	Lag              uint64        // records
+	Held             uint64        // further records, which wait for a transaction
+	Age              time.Duration // the age of the oldest unfinished record
+	Dead, Skipped    uint64
 	// FromLeader says that InFlight and Waiting are known.
 	FromLeader        bool
 	InFlight, Waiting int
@@ -74,6 +75,8 @@ func (c *Consumer) row() Row {
 	key := c.Topic + " " + kind.Text + " " + c.Name
 	if c.Paused {
 		kind = Cell{"paused queue", Warn}
+	} else if c.PausedPartitions > 0 {
+		kind = Cell{fmt.Sprintf("queue, paused in %d of %d partitions", c.PausedPartitions, c.Partitions), Warn}
 	}
 	if c.Age > behindAfter {
 		age = Cell{age.Text + " (behind)", Warn}

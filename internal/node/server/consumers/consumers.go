@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"iter"
+	"slices"
 	"strings"
 	"time"
 
@@ -119,25 +120,18 @@ func (s *Service) sumOf(all []*machine.Consumer, topic string) (consumerState, e
 // sumAt is sumOf with the ages at a given time.
 func (s *Service) sumAt(all []*machine.Consumer, topic string, now time.Time) (sum consumerState, failure error) {
 	sum = consumerState{Consumer: all[0], shownTopic: topic}
-	for _, c := range all {
+	name := record.Consumer{Topic: topic, Name: sum.Name, Queue: sum.Queue}
+	for _, c := range slices.Concat(all, s.Catalog.Consumers.Uncommitted(name, all)) {
 		state, err := s.stateOf(c, topic, now)
 		if state.lag.Records == 0 { // retention may just have removed the record that gives the age
 			failure = cmp.Or(failure, err)
 		}
 		sum.partitions = append(sum.partitions, state)
-		if c.Paused && !sum.Paused { // otherwise nothing would show why some jobs do not run
-			paused := *sum.Consumer
-			paused.Paused = true
-			sum.Consumer = &paused
-		}
 		sum.Owned = sum.Owned || state.Owned
 		sum.Standbys += state.Standbys
 		sum.InFlight += state.InFlight
 		sum.Waiting += state.Waiting
-		sum.lag.Records += state.lag.Records
-		sum.lag.Held += state.lag.Held
-		sum.lag.Gone += state.lag.Gone
-		sum.lag.Age = max(sum.lag.Age, state.lag.Age)
+		sum.lag.Add(state.lag)
 	}
 	return sum, failure
 }
@@ -182,11 +176,9 @@ func (s *Service) listConsumers(ctx context.Context, req *logv1.ListConsumersReq
 		return false, err
 	}
 	whole := targetOf(record.Consumer{Topic: req.GetTopic(), Name: name, Queue: queues})
-	if name != "" && whole.isBare() && s.Catalog.Partitions(whole.Topic) > 1 {
-		// Clients describe a consumer by the first result, which must not be that of only one partition (KF10).
-		return false, s.listSum(req, queues, add)
-	}
-	if req.GetSumPartitions() && whole.isBare() {
+	// Clients describe a consumer by the first result, which must not be that of only one partition (KF10).
+	describesOne := name != "" && s.Catalog.Partitions(whole.Topic) > 1
+	if whole.isBare() && (req.GetSumPartitions() || describesOne) {
 		return s.listWhole(ctx, req, queues, add)
 	}
 	shownName := s.Catalog.ShownName
@@ -258,33 +250,6 @@ func (s *Service) candidates(req *logv1.ListConsumersRequest, queues bool) iter.
 			}
 		}
 	}
-}
-
-// listSum passes the sum of the consumer that req names to the callback, if any partition has it.
-func (s *Service) listSum(req *logv1.ListConsumersRequest, queues bool, add func(consumerState)) error {
-	listed := record.Consumer{Topic: req.GetTopic(), Name: req.GetName()}
-	isOnPage := listed.Compare(record.Consumer{Topic: cmp.Or(req.GetAfterTopic(), listed.Topic), Name: req.GetAfterName()}) > 0
-	search := record.SearchNames(req.GetContains())
-	if !isOnPage || !search.Matches(listed.Topic, listed.Name) {
-		return nil
-	}
-	var all []*machine.Consumer
-	for c := range s.candidates(req, queues) {
-		if c.Name == listed.Name {
-			all = append(all, c)
-		}
-	}
-	if all == nil {
-		return nil
-	}
-	sum, err := s.sumOf(all, listed.Topic)
-	if errors.Is(err, catalog.ErrNotFound) {
-		return apierr.TopicNotFound{Topic: listed.Topic}
-	}
-	if err == nil {
-		add(sum)
-	}
-	return err
 }
 
 // checkListRequest returns nil if this node leads and, if the request has a topic, the caller may see that topic and it

@@ -49,7 +49,7 @@ func (s *Service) listWhole(ctx context.Context, req *logv1.ListConsumersRequest
 			sum.partitions = nil
 		}
 		add(sum)
-		summed += len(c.partitions)
+		summed += max(len(sum.partitions), 1)
 	}
 	return false, nil
 }
@@ -63,7 +63,7 @@ func (s *Service) firstWhole(ctx context.Context, req *logv1.ListConsumersReques
 	search := record.SearchNames(req.GetContains())
 	canSee := call.CallerOf(ctx).Grant.Visible()
 	// A partition's name never sorts before its bare name, so this start misses none.
-	for c := range s.candidates(&logv1.ListConsumersRequest{Topic: req.GetTopic(), AfterTopic: after.Topic}, queues) {
+	for c := range s.candidates(&logv1.ListConsumersRequest{Topic: req.GetTopic(), Name: req.GetName(), AfterTopic: after.Topic}, queues) {
 		name := record.Consumer{Topic: record.BaseTopic(c.Topic), Name: c.Name, Queue: queues}
 		isBeyond := len(first) == n && name.Compare(first[n-1].name) > 0
 		hasOtherName := req.GetName() != "" && c.Name != req.GetName()

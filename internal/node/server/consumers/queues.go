@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"time"
 
@@ -129,12 +130,16 @@ func (s *Service) describeQueue(c consumerState) *logv1.Queue {
 	}
 	var n jobs.Counts
 	var dead, skipped uint64
+	var paused []uint32
 	for _, part := range parts {
 		for state, count := range s.Replica.Consumers().Counts(part.Consumer, part.lag) {
 			n[state] += count
 		}
 		dead += part.Dead
 		skipped += part.Skipped
+		if _, partition, _ := record.SplitPartition(part.Topic); part.Paused {
+			paused = append(paused, uint32(partition))
+		}
 	}
 	q := &logv1.Queue{
 		Topic: c.shownTopic, Name: c.Name, Settings: apiconf.QueueSettings(c.QueueConfig),
@@ -143,6 +148,10 @@ func (s *Service) describeQueue(c consumerState) *logv1.Queue {
 		Jobs: &logv1.JobCounts{
 			Ready: n[jobs.Ready], Scheduled: n[jobs.Scheduled], Delayed: n[jobs.Delayed], Leased: n[jobs.Leased], Blocked: n[jobs.Blocked], Dead: n[jobs.Dead],
 		},
+	}
+	if len(paused) < len(parts) {
+		q.Settings.Paused = new(false)
+		q.PausedPartitions = slices.Sorted(slices.Values(paused))
 	}
 	if c.partitions == nil {
 		q.FirstOpen = uint64(c.FirstOpen())

@@ -51,8 +51,8 @@ func (s *Service) List(ctx context.Context, req *logv1.ListGroupsRequest) (*logv
 		if !isKafkas(g, cursors) {
 			continue
 		}
-		read := topics.committed(cursors)
-		if topic != "" && len(read) == 0 && !topics.hasAssignment(g) {
+		read := topics.readingsOf(&g, cursors)
+		if topic != "" && len(read) == 0 {
 			continue
 		}
 		if len(resp.Groups) == pageSize(req.GetLimit()) {
@@ -75,7 +75,7 @@ func (s *Service) Describe(ctx context.Context, req *logv1.DescribeGroupRequest)
 		return nil, err
 	}
 	topics := newScope(s.Catalog, by, "")
-	read := topics.committed(cursors)
+	read := topics.readingsOf(&g, cursors)
 	resp := &logv1.DescribeGroupResponse{Group: summarize(g, read)}
 	resp.Members = topics.addMembers(read, g)
 	resp.Partitions, resp.More = s.page(read, req)
@@ -130,13 +130,13 @@ func (s *Service) page(read readings, req *logv1.DescribeGroupRequest) (page []*
 			return page, true
 		}
 		r := read[p]
+		aged, _ := s.Catalog.Consumers.WholeLag(r.cursor, now) // no age if retention has just removed the record
 		described := &logv1.GroupPartition{
-			Topic: p.topic, Partition: uint32(p.number), Next: uint64(r.next), Lag: r.lag.Records, Held: r.lag.Held, MemberId: r.memberID,
+			Topic: p.topic, Partition: uint32(p.number), Next: uint64(r.next), MemberId: r.memberID,
+			Lag: r.lag.Records, LagMs: uint64(aged.Age.Milliseconds()), Held: r.lag.Held,
 		}
-		if r.cursor != nil {
+		if r.isCommitted {
 			described.Committed = new(uint64(r.cursor.Next))
-			lag, _ := s.Catalog.Consumers.Lag(r.cursor, now) // no age if retention has just removed the record
-			described.LagMs = uint64(lag.Age.Milliseconds())
 		}
 		page = append(page, described)
 	}

@@ -1,7 +1,6 @@
 package groupview
 
 import (
-	"slices"
 	"strings"
 
 	"github.com/logd-io/logd/internal/replica/state/entry"
@@ -12,17 +11,19 @@ import (
 // maxAssignments bounds the topics in all members' assignments, so that a description fits one message.
 const maxAssignments = 4 * entry.MaxMembers
 
-// addMembers describes the members, and adds their partitions to read.
+// addMembers describes the members, and notes in read which partitions they have.
 func (s *scope) addMembers(read readings, g catalog.KafkaGroup) (members []*logv1.GroupMember) {
 	for _, m := range g.Members {
-		partitions, isOpaque := s.assigned(g, &m)
+		partitions, isOpaque := s.assigned(&g, &m)
 		described := &logv1.GroupMember{
 			Id: asText(m.ID), InstanceId: asText(m.InstanceID), ClientId: asText(m.ClientID), Host: asText(strings.TrimPrefix(m.ClientHost, "/")),
 			PartitionCount: uint32(len(partitions)), Assignments: byTopic(partitions, maxAssignments/len(g.Members)), OpaqueAssignment: isOpaque,
 		}
 		for _, p := range partitions {
-			r := read[p]
-			r.next = s.find(p).Next
+			r, isKnown := read[p]
+			if !isKnown { // the topic has just grown
+				continue
+			}
 			r.memberID = described.Id
 			read[p] = r
 			described.Lag += r.lag.Records
@@ -49,30 +50,15 @@ func byTopic(partitions []partition, limit int) (topics []*logv1.GroupAssignment
 	return topics
 }
 
-func (s *scope) hasAssignment(g catalog.KafkaGroup) bool {
-	return slices.ContainsFunc(g.Members, func(m entry.Member) bool {
-		partitions, _ := s.assigned(g, &m)
-		return len(partitions) > 0
-	})
-}
-
 // assigned returns the covered partitions of a member, sorted.
-func (s *scope) assigned(g catalog.KafkaGroup, m *entry.Member) (_ []partition, isOpaque bool) {
+func (s *scope) assigned(g *catalog.KafkaGroup, m *entry.Member) (_ []partition, isOpaque bool) {
 	set := map[partition]bool{}
-	add := func(p partition) {
-		if s.find(p) != nil {
+	isReadable := s.catalog.Consumers.Assigned(g, m, func(topic string, number int) {
+		if p := (partition{topic, number}); s.find(p) != nil {
 			set[p] = true
 		}
-	}
-	switch {
-	case g.Type == entry.ConsumerGroup:
-		for _, held := range s.catalog.NamePartitions(m.Held()) {
-			for _, number := range held.Indexes {
-				add(partition{held.Topic, int(number)})
-			}
-		}
-	case m.Assignment == "":
-	case g.ProtocolType != "consumer" || !parseAssignment([]byte(m.Assignment), add):
+	})
+	if !isReadable {
 		return nil, true
 	}
 	return sortedKeys(set), false

@@ -32,10 +32,11 @@ func sortedKeys[V any](m map[partition]V) []partition {
 
 // reading is a group's progress in one partition.
 type reading struct {
-	cursor   *machine.Consumer // nil: it has not committed
-	next     record.Offset
-	lag      catalog.Lag // without an age
-	memberID string
+	cursor      *machine.Consumer
+	isCommitted bool // if not, the cursor stands for the start
+	next        record.Offset
+	lag         catalog.Lag // without an age
+	memberID    string
 }
 
 type readings map[partition]reading
@@ -81,16 +82,32 @@ func (s *scope) find(p partition) *span {
 	return found
 }
 
-// committed returns the readings of a group's cursors.
-func (s *scope) committed(cursors []*machine.Consumer) readings {
+// readingsOf returns a group's progress in all partitions of the topics in which it has a commit or an assignment.
+func (s *scope) readingsOf(g *catalog.KafkaGroup, cursors []*machine.Consumer) readings {
+	byTopic := map[string][]*machine.Consumer{}
+	for _, topic := range s.catalog.Consumers.AssignedTopics(g) {
+		byTopic[topic] = nil
+	}
+	for _, c := range cursors {
+		topic := record.BaseTopic(c.Topic)
+		byTopic[topic] = append(byTopic[topic], c)
+	}
 	read := readings{}
+	for topic, committed := range byTopic {
+		s.measure(read, committed, true)
+		s.measure(read, s.catalog.Consumers.Uncommitted(record.Consumer{Topic: topic, Name: g.Name}, committed), false)
+	}
+	return read
+}
+
+// measure adds the readings of those cursors whose partitions are covered.
+func (s *scope) measure(read readings, cursors []*machine.Consumer, areCommitted bool) {
 	for _, c := range cursors {
 		p := partitionOf(c.Topic)
 		if found := s.find(p); found != nil {
 			next := max(found.Next, c.Next) // the span may be older than the cursor
 			_, lag := s.catalog.Consumers.Backlog(found.Topic, c, found.lowest)
-			read[p] = reading{cursor: c, next: next, lag: lag}
+			read[p] = reading{cursor: c, isCommitted: areCommitted, next: next, lag: lag}
 		}
 	}
-	return read
 }

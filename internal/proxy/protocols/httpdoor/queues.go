@@ -47,7 +47,8 @@ type queueJSON struct {
 	SkipOverlap *bool   `json:"skip_overlap,omitempty"`
 	RateBurst   *uint32 `json:"rate_burst,omitempty"`
 
-	Partitions uint32 `json:"partitions,omitempty"`
+	Partitions       uint32   `json:"partitions,omitempty"`
+	PausedPartitions []uint32 `json:"paused_partitions,omitempty"`
 }
 
 func queueToJSON(q *logv1.Queue) queueJSON {
@@ -57,7 +58,7 @@ func queueToJSON(q *logv1.Queue) queueJSON {
 		record.Offset(q.GetFirstOpen()), q.GetLag(), q.GetLagMs(), q.GetHeld(), q.GetInFlight(), q.GetWaiting(), q.GetDead(), q.GetSkipped(),
 		s.BackoffMs, s.MaxBackoffMs, s.MaxBlocked, s.DeadAgeMs, countsToJSON(q.GetJobs()),
 		s.RateLimit, s.RatePeriodMs, s.Cron, s.CronZone, timeOf(q.GetNextTick()),
-		s.Unique, s.SkipOverlap, s.RateBurst, q.GetPartitions(),
+		s.Unique, s.SkipOverlap, s.RateBurst, q.GetPartitions(), q.GetPausedPartitions(),
 	}
 }
 

@@ -2,6 +2,7 @@ package catalog
 
 import (
 	"math"
+	"slices"
 	"time"
 
 	"github.com/logd-io/logd/internal/replica/state/jobs"
@@ -21,6 +22,14 @@ type Lag struct {
 
 	Held     uint64        // further unfinished records, which are open or wait behind an open one
 	HeldFrom record.Offset // where those begin, if there are any
+}
+
+// Add adds the lag of another partition. The sum has the highest age, and no HeldFrom.
+func (l *Lag) Add(other Lag) {
+	l.Records += other.Records
+	l.Age = max(l.Age, other.Age)
+	l.Gone += other.Gone
+	l.Held += other.Held
 }
 
 // maxLagHoles bounds the work for a queue whose rows lie in many holes. The leader soon drops those.
@@ -49,7 +58,7 @@ func (cs *Consumers) lag(consumer *machine.Consumer, now time.Time, isWhole bool
 	if err != nil {
 		return Lag{Gone: all - retained}, err
 	}
-	first, lag := b.count(lowest, t.AllowsHoles())
+	first, lag := b.count(lowest)
 	lag.Gone = all - retained
 	if lag.Records > 0 {
 		lag.Age, err = b.age(first, now)
@@ -58,14 +67,38 @@ func (cs *Consumers) lag(consumer *machine.Consumer, now time.Time, isWhole bool
 }
 
 // Backlog is a cheaper WholeLag, without Age and Gone, for a caller that has the consumer's topic and its lowest offset. It also
-// returns the first offset that the lag counts. It reads the packs only for a partition with transactions that is at rest.
+// returns the first offset that the lag counts. It reads the files only for a partition that may have holes.
 func (cs *Consumers) Backlog(t Topic, consumer *machine.Consumer, lowest record.Offset) (first record.Offset, _ Lag) {
 	t = t.SeenBy(consumer.Consumer).with(pack.NoRequest)
 	b := cs.backlogOf(&t, consumer, true)
-	// Kafka's consumers commit only after a record, so they stay before an abort at the end, even once a purge has forgotten it.
-	v := cs.c.View()
-	mayEndWithPurged := t.Transactions.IsUsed && v.Purged > 0 && t.PositionAfter <= v.Packed
-	return b.count(lowest, mayEndWithPurged)
+	return b.count(lowest)
+}
+
+// Uncommitted completes the cursors that a Kafka group has in a topic, which name gives by its bare name. For each partition
+// without one it returns a cursor at the start, so that a sum of their lags counts every record that the group has not committed.
+//
+// It returns none for other consumers. Their first call with the bare name creates them in all partitions, so one that is
+// missing in some reads only the partitions that its programs name.
+func (cs *Consumers) Uncommitted(name record.Consumer, committed []*machine.Consumer) (starts []*machine.Consumer) {
+	cs.c.mu.RLock()
+	defer cs.c.mu.RUnlock()
+	isGroup := !name.Queue && (cs.groups.rows[name.Name].HasRow || slices.ContainsFunc(committed, IsCommit))
+	if !isGroup || len(committed) >= cs.c.partitions(name.Topic) {
+		return nil
+	}
+	hasCommit := make(map[string]bool, len(committed))
+	for _, c := range committed {
+		hasCommit[c.Topic] = true
+	}
+	for _, partition := range cs.c.rowNames(name.Topic) {
+		if !hasCommit[partition] {
+			start := new(machine.Consumer)
+			start.Consumer = record.Consumer{Topic: partition, Name: name.Name}
+			start.Committed.IsLast = true
+			starts = append(starts, start)
+		}
+	}
+	return starts
 }
 
 // CountUnfinished returns how many records of a range a consumer has not finished. Gaps and aborted records do not count.
@@ -132,9 +165,9 @@ func (c *Catalog) firstOpenIn(base string) record.Position {
 	return first
 }
 
-// count returns the first offset that the lag counts, and the lag's Records and Held. With passesHoles, it reads the files to leave
-// out the holes at the start.
-func (b *backlog) count(lowest record.Offset, passesHoles bool) (first record.Offset, lag Lag) {
+// count returns the first offset that the lag counts, and the lag's Records and Held. It reads the files to leave out the holes at
+// the start.
+func (b *backlog) count(lowest record.Offset) (first record.Offset, lag Lag) {
 	first, lag.Records = b.unfinished(lowest, b.end)
 	if b.end < b.topic.Next {
 		// A queue's table visits the rows outside of a range, and most of them lie below the end.
@@ -145,7 +178,7 @@ func (b *backlog) count(lowest record.Offset, passesHoles bool) (first record.Of
 	}
 	for passed := 0; lag.Records > 0 && passed < maxLagHoles; passed++ {
 		holeEnd := b.aborted.Pass(b.topic.ID, first)
-		if holeEnd == first && passesHoles {
+		if holeEnd == first && b.topic.AllowsHoles() {
 			_, holeEnd, _ = b.records.Probe(*b.topic, first) // after an error, the offset counts
 		}
 		if holeEnd <= first {

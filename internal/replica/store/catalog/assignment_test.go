@@ -1,32 +1,27 @@
-package groupview
+package catalog
 
 import (
 	"fmt"
 	"math/rand/v2"
-	"strings"
 	"testing"
-	"unicode/utf8"
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
-func TestMain(m *testing.M) { testutil.VerifyMain(m) }
-
 // checkAssignment compares the parser with kmsg, wherever that accepts the bytes.
 func checkAssignment(t *testing.T, data []byte) (isWellFormed bool) {
-	var got, want []partition
-	isWellFormed = parseAssignment(data, func(p partition) { got = append(got, p) })
+	var got, want []string
+	isWellFormed = parseAssignment(data, func(topic string, number int) { got = append(got, record.PartitionName(topic, number)) })
 	require.LessOrEqual(t, 4*len(got), len(data))
 	var decoded kmsg.ConsumerMemberAssignment
 	if decoded.ReadFrom(data) == nil && decoded.Version >= 0 {
 		for _, topic := range decoded.Topics {
 			for _, number := range topic.Partitions {
 				if record.CheckBareTopic(topic.Topic) == nil && 0 <= number && number < record.MaxPartitions {
-					want = append(want, partition{topic.Topic, int(number)})
+					want = append(want, record.PartitionName(topic.Topic, int(number)))
 				}
 			}
 		}
@@ -57,15 +52,4 @@ func TestRandomAssignments(t *testing.T) {
 		data[rnd.IntN(len(data))] = byte(rnd.Uint32())
 		checkAssignment(t, data)
 	}
-}
-
-func TestTextsAndAssignmentsAreBounded(t *testing.T) {
-	require.Equal(t, "007 <b>é\uFFFD", asText("007 <b>é\xff"))
-	long := asText("a" + strings.Repeat("é", 500) + "z")
-	require.Regexp(t, "^aé+…é+z$", long)
-	require.True(t, utf8.ValidString(long) && len(long) <= maxTextBytes)
-
-	topics := byTopic([]partition{{"a", 0}, {"a", 2}, {"b", 1}}, 1)
-	require.Len(t, topics, 1)
-	require.Equal(t, []uint32{0, 2}, topics[0].Partitions)
 }
