@@ -70,7 +70,7 @@ func paceAQueue(t *testing.T, p person) {
 	const queue = "topics/digests/queues/send"
 	p.scheduleReminder(t, "digests", "")
 	p.goTo(queue)
-	p.sees("Lag 0 Not counting 1 scheduled")
+	p.sees("Lag 1 Including 1 scheduled")
 	require.EqualValues(t, 1, p.field(t, queue, "lag"))
 
 	p.click("Settings…")

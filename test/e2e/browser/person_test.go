@@ -75,6 +75,7 @@ func (p person) click(labels ...string) {
 			require.Less(p.t, try, 10, "something covers %q", label)
 			p.waitFor(label)
 			if at := eval[[]float64](p.tab, fmt.Sprintf(`person.aimAt(%q)`, label)); len(at) > 0 {
+				p.until("a pause between two clicks", fmt.Sprintf(`!person.wouldDoubleClick(%f, %f)`, at[0], at[1]))
 				p.run(chromedp.MouseClickXY(at[0], at[1]))
 			}
 		}

@@ -4,6 +4,7 @@ window.person = {
   isLeaving: false, // the view changes a moment after the URL
   aim: null,
   hit: false,
+  lastClick: null,
 
   isReady: () => !person.isLeaving && Boolean(document.querySelector('h1')) && !document.querySelector('.loading'),
 
@@ -27,6 +28,9 @@ window.person = {
     return [x + width / 2, y + height / 2];
   },
 
+  // wouldDoubleClick reports whether the console would take a click at a point for the second half of a double click.
+  wouldDoubleClick: (x, y, last = person.lastClick) => Boolean(last) && performance.now() - last.timeStamp < 550 && Math.hypot(x - last.x, y - last.y) < 10,
+
   offsets: () => person.isReady() ? [...document.querySelectorAll('tbody td:first-child')].map((td) => Number(td.innerText)) : [],
 };
 
@@ -35,6 +39,7 @@ addEventListener('hashchange', () => person.isLeaving = false);
 
 // A refresh can move a control away from the pointer. Such a click does nothing, and the test aims again.
 addEventListener('click', (event) => {
+  person.lastClick = event;
   if (!person.aim) return;
   person.hit = person.aim.contains(event.target);
   person.aim = null;

@@ -15,20 +15,23 @@ import {heldColumn, heldNote} from './transactions.js';
 
 const pathOf = (kind, {topic, name}) => `topics/${topic}/${kind}/${name}`;
 
-// The API's lag counts every unfinished job. But a queue is not behind with a job that its producer has scheduled for later.
-const scheduledOf = ({jobs}) => jobs?.scheduled ?? 0;
-const lagOf = (consumer) => Math.max(consumer.lag - scheduledOf(consumer), 0);
-const ageOf = (consumer) => lagOf(consumer) && consumer.lag_ms ? duration(consumer.lag_ms) : '–';
+const ageOf = ({lag_ms: ms}) => ms ? duration(ms) : '–';
 
 export const lagTiles = (path, consumer) => [
-  ['Lag', [number(lagOf(consumer)), scheduledOf(consumer) > 0 && h('span.why', `Not counting ${number(scheduledOf(consumer))} scheduled`)]],
-  ['Trend', chart(observe(path, lagOf(consumer)))],
+  ['Lag', [number(consumer.lag), consumer.jobs?.scheduled > 0 && h('span.why', `Including ${number(consumer.jobs.scheduled)} scheduled`)]],
+  ['Trend', chart(observe(path, consumer.lag))],
   ['Age of the oldest', ageOf(consumer)],
 ];
 
-const badgesOf = (c) => [c.paused && badge('paused', 'warn'), c.owned && badge('exclusive'), c.cron && badge('periodic'), c.rate_limit && badge('rate limit'),
-  c.partitions && badge(count(c.partitions, 'partition'))]
-  .filter(Boolean).map((each) => [' ', each]);
+const badgesOf = (c) => [
+  c.paused && badge('paused', 'warn'),
+  c.paused_partitions && badge(`${c.paused_partitions.length} of ${c.partitions} paused`, 'warn'),
+  c.owned && badge('exclusive'),
+  c.standbys && badge(count(c.standbys, 'standby')),
+  c.cron && badge('periodic'),
+  c.rate_limit && badge('rate limit'),
+  c.partitions && badge(count(c.partitions, 'partition')),
+].filter(Boolean).map((each) => [' ', each]);
 
 const jobsIn = (state) => (queue) => {
   const n = queue.jobs?.[state];
@@ -46,24 +49,21 @@ const kinds = {
   },
 };
 
-// consumerList shows a page of the cursors or queues at view.path. Each has one row with its sums, unless the query asks for partitions.
+// consumerList shows a page of the cursors or queues at view.path. Each has one row, with the sums of its partitions.
 const consumerList = (kind, view) => live(view.signal, async () => {
-  const {topic, query: {q, after, partitions}} = view, {title, purpose, columns} = kinds[kind];
-  const {[kind]: rows, more} = await get(view.path, {contains: q, after, n: pageSize, sum_partitions: !partitions}, view.signal);
+  const {topic, query: {q, after}} = view, {title, purpose, columns} = kinds[kind];
+  const {[kind]: rows, more} = await get(view.path, {contains: q, after, n: pageSize, sum_partitions: true}, view.signal);
   const keyOf = (row) => row.topic === topic ? row.name : `${row.topic}/${row.name}`;
   if (rows.length === 0) return [q || after ? state(`No ${kind} match`) : state(`No ${kind}`, purpose), pager(view, false)];
-  const otherView = partitions
-    ? link('Show sums', view.path, {q})
-    : rows.some((row) => row.partitions) && link('Show each partition', view.path, {q, partitions: 1});
   return [table(`${title}s`, rows, keyOf, [
     [title, (c) => [link(c.name, pathOf(kind, c)), badgesOf(c)], 'title'],
     rows.some((row) => row.topic !== topic) && ['Topic', (c) => link(c.topic, `topics/${c.topic}`), 'wrap'],
-    ['Lag', (c) => number(lagOf(c)), 'number steady'],
+    ['Lag', (c) => number(c.lag), 'number steady'],
     heldColumn(rows, (c) => c.topic),
-    ['Trend', (c) => sparkline(observe(pathOf(kind, c), lagOf(c)))],
+    ['Trend', (c) => sparkline(observe(pathOf(kind, c), c.lag))],
     ['Oldest', ageOf, 'number steady'],
     ...columns,
-  ]), otherView && h('p.note', otherView), pager(view, more && keyOf(rows.at(-1)))];
+  ]), pager(view, more && keyOf(rows.at(-1)))];
 });
 
 const listView = (kind, title) => (view) => [
@@ -127,15 +127,16 @@ export function askToRewind({topic, name, path}, explain, find = locate) {
   ask({title: `Rewind ${name}`, fields: pointField('Continue at'), action: 'Next', kind: 'primary', send: confirm});
 }
 
-export function askToDelete({topic, name, path}, noun, ...text) {
-  ask({
+// deleteButton is only for the whole consumer. In one partition, its readers would create it again and repeat the records.
+export function deleteButton({topic, name, path}, noun, ...text) {
+  return topic === baseOf(topic) && danger('Delete…', () => ask({
     title: `Delete the ${noun} ${name} of ${topic}?`, text, action: `Delete ${noun}`,
     async send() {
       await call('DELETE', path);
       go(`topics/${topic}/consumers`);
       return `Deleted ${name}.`;
     },
-  });
+  }));
 }
 
 const explainRewind = ({offset, gaps}, {next_offset: next, topic}) => [
@@ -145,25 +146,35 @@ const explainRewind = ({offset, gaps}, {next_offset: next, topic}) => [
     : `Its readers will get ${count(recordsBetween({gaps}, offset, next), 'record')} again.`,
 ];
 
+// nextOf returns the cursor of the partition with the oldest unread record, and the first such records.
+async function nextOf({topic, name, signal}) {
+  const {cursors} = await get(`topics/${topic}/cursors`, {contains: name}, signal);
+  const [slowest] = cursors.filter((c) => c.name === name).sort((a, b) => b.lag_ms - a.lag_ms || b.lag - a.lag);
+  if (!slowest) return null; // it has just been deleted, or 1,000 rows with similar names precede it
+  const n = Math.min(slowest.lag, 5); // a list of more would wait for the held records
+  const unread = n > 0 && await list(`topics/${slowest.topic}/records`, {from: slowest.next_offset, n, preview}, signal).catch(() => null); // optional
+  return {...slowest, records: unread?.records ?? []};
+}
+
 export function cursorView(view) {
   const {topic, name, path, signal} = view;
   return [heading(name, [link('Cursors', 'cursors'), link(topic, `topics/${topic}`)]), live(signal, async () => {
-    const cursor = await describeConsumer(view), next = cursor.next_offset;
-    const {partitions} = cursor, progress = partitions ? `Its progress in all ${partitions} partitions` : `Its progress, offset ${next},`;
-    const rewind = () => partitions
+    const cursor = await describeConsumer(view);
+    const next = await nextOf(view), where = next?.topic === topic ? '' : ` in ${next?.topic}`;
+    const rewind = () => cursor.partitions
       ? askToRewindAll(view, cursor, 'Its readers will skip the unread records before that point, and get all later ones, even if they have read them.')
       : askToRewind(view, explainRewind);
-    const n = Math.min(cursor.lag, 5); // a list of more would wait for the held records
-    const unread = !partitions && n > 0 && await list(`topics/${topic}/records`, {from: next, n, preview}, signal).catch(() => null); // optional
     return [
-      tiles([...lagTiles(path, cursor), !partitions && ['Next offset', link(next, `topics/${topic}`, {order: 'oldest', from: next})]]),
+      tiles([...lagTiles(path, cursor), next && [`Next offset${where}`, link(next.next_offset, `topics/${next.topic}`, {order: 'oldest', from: next.next_offset})]]),
       await heldNote(cursor, topic, signal),
       cursor.owned && h('p.note', 'An exclusive reader owns this cursor.'),
+      cursor.standbys > 0 && h('p.note', `Waiting to take over: ${count(cursor.standbys, 'standby')}.`),
       h('div.row',
         partitionSwitch(view, cursor),
         button('Rewind…', rewind),
-        danger('Delete…', () => askToDelete(view, 'cursor', `${progress} is lost. The records stay.`, 'A reader that still uses the cursor creates it again, and may read all records again.'))),
-      unread?.records?.length > 0 && [h('h2', 'Next records'), recordTable(topic, unread.records)],
+        deleteButton(view, 'cursor', scopeOf(view, cursor), 'Its progress is lost. The records stay.',
+          'A reader that still uses the cursor creates it again, and may read all records again.')),
+      next?.records.length > 0 && [h('h2', `Next records${where}`), recordTable(next.topic, next.records)],
     ];
   })];
 }

@@ -4,6 +4,25 @@ import {h, patch} from './dom.js';
 import {problem, refresh, whileWaiting} from './live.js';
 import {button, href} from './parts.js';
 
+const doubleClickMs = 500, doubleClickPixels = 8;
+let lastClick = {timeStamp: -Infinity};
+
+// isRepeat tells the second half of a double click, a double tap or a bouncing key. Not all of them count in detail.
+function isRepeat({detail, timeStamp, target, x, y}) {
+  const isSamePlace = detail === 0 ? target === lastClick.target : Math.hypot(x - lastClick.x, y - lastClick.y) <= doubleClickPixels;
+  return detail > 1 || isSamePlace && timeStamp - lastClick.timeStamp < doubleClickMs;
+}
+
+// No button takes such a click. By then the first one may have turned Pause into Resume, or put a dialog's button under the pointer.
+document.addEventListener('click', (event) => {
+  if (event.target.closest('button') && isRepeat(event)) {
+    event.preventDefault();
+    event.stopPropagation();
+  } else {
+    lastClick = event;
+  }
+}, {capture: true});
+
 // field returns a labelled input. With rows it is a text area, and with options, which are [value, text], a list.
 export function field(label, name, {hint, options, ...attributes} = {}) {
   const tag = options ? 'select' : attributes.rows ? 'textarea' : 'input', id = `field-${name}`;
@@ -28,7 +47,7 @@ export function form(selector, send, ...children) {
   const initial = new Map(read());
   element.onsubmit = async (event) => {
     event.preventDefault();
-    if (element.ariaBusy) return; // a double click
+    if (element.ariaBusy) return;
     element.ariaBusy = 'true';
     patch(notice);
     try {
@@ -93,8 +112,12 @@ export function ask({title, text = [], fields, action, kind = 'danger', send, st
   }, text.filter(Boolean).map((line) => h('p', line)), fields, h('div.row.end', button('Back', close), submit(action, kind))), stop);
 }
 
-// act returns the handler of a button. work may return what to announce.
-export const act = (work) => async () => {
+const busyButtons = new WeakSet(); // a refresh would remove an attribute
+
+// act returns the handler of a button. work may return what to announce. The button ignores clicks until then.
+export const act = (work) => async ({currentTarget: pressed}) => {
+  if (busyButtons.has(pressed)) return;
+  busyButtons.add(pressed);
   const toast = document.getElementById('toast');
   try {
     announce(await whileWaiting(toast, work));
@@ -102,6 +125,7 @@ export const act = (work) => async () => {
     patch(toast);
     dialog('That did not work', (close) => h('div.stack', failure(error), h('div.row.end', button('Close', close))));
   }
+  busyButtons.delete(pressed);
 };
 
 export const pointField = (label) => field(label, 'point', {

@@ -1,12 +1,13 @@
 // One queue, and the changes to all of it.
 
 import {call, get, locateJobs, offsetsOf, recordsBetween} from './api.js';
-import {askToDelete, askToRewind, askToRewindAll, describeConsumer, lagTiles, partitionSwitch, scopeOf} from './consumers.js';
+import {askToRewind, askToRewindAll, deleteButton, describeConsumer, lagTiles, partitionSwitch, scopeOf} from './consumers.js';
 import {h} from './dom.js';
 import {count, exactDuration, number} from './format.js';
 import {act, ask, field} from './forms.js';
 import {jobList, jobSearch, states} from './jobs.js';
 import {live} from './live.js';
+import {partitionName} from './names.js';
 import {button, danger, facts, heading, href, link, tabs, tiles} from './parts.js';
 import {fullTime} from './record.js';
 import {heldNote} from './transactions.js';
@@ -14,10 +15,10 @@ import {heldNote} from './transactions.js';
 export function queueView(view) {
   const {topic, name, path, query, signal} = view;
   const load = async () => {
-    const queue = await describeConsumer(view), {paused, jobs} = queue;
-    const setPaused = act(async () => {
-      await call('PATCH', path, {paused: !paused});
-      return paused ? `Resumed ${name}.` : `Paused ${name}.`;
+    const queue = await describeConsumer(view), {paused, paused_partitions: somePaused, jobs} = queue;
+    const setPaused = (isPaused) => act(async () => {
+      await call('PATCH', path, {paused: isPaused});
+      return isPaused ? `Paused ${name}.` : `Resumed ${name}.`;
     });
     const rewind = () => queue.partitions
       ? askToRewindAll(view, queue, 'Workers will run all jobs from there on, including the finished ones. Unfinished jobs before that point will never run.', forgets(queue))
@@ -28,15 +29,18 @@ export function queueView(view) {
       paceOf(queue),
       h('div.row',
         partitionSwitch(view, queue),
-        button(paused ? 'Resume' : 'Pause', setPaused, {class: paused && 'primary'}),
+        !paused && button('Pause', setPaused(true)),
+        (paused || somePaused) && button('Resume', setPaused(false), {class: 'primary'}),
         button('Settings…', () => askForSettings(view, queue)),
         button('Redrive all dead…', () => askToRedrive(view, queue), {disabled: !jobs?.dead}),
         button('Rewind…', rewind),
         danger('Purge…', act(() => askToPurge(view, queue))),
-        danger('Delete…', () => askToDelete(view, 'queue', scopeOf(view, queue),
+        deleteButton(view, 'queue', scopeOf(view, queue),
           `It forgets its settings, ${count(queue.lag + (queue.held ?? 0), 'unfinished job')} and ${count(jobs?.dead ?? 0, 'dead job')}. Records and dead letters stay.`,
-          'Its workers fail until someone creates the queue again.'))),
+          'Its workers fail until someone creates the queue again.')),
       paused && h('p.state.warn', 'The queue is paused. It delivers no jobs, and still accepts acks.'),
+      somePaused && h('p.state.warn', 'The queue is paused only in ',
+        somePaused.map((n, i) => [i > 0 && ', ', link(partitionName(topic, n), `topics/${partitionName(topic, n)}/queues/${name}`)]), '. Its other partitions deliver jobs.'),
       queue.skipped > 0 && h('p.note', `Retention has deleted ${count(queue.skipped, 'job')} before they were finished.`),
       tabs('Jobs by state', query.state ?? 'all', [
         ['all', 'All', href(path, {key: query.key})],

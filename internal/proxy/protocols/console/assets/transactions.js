@@ -3,7 +3,7 @@
 import {call, get} from './api.js';
 import {h} from './dom.js';
 import {count, duration, number, visible} from './format.js';
-import {ask} from './forms.js';
+import {act, ask} from './forms.js';
 import {live, state} from './live.js';
 import {partitionName} from './names.js';
 import {danger, heading, link, table} from './parts.js';
@@ -13,18 +13,26 @@ function holdsOf({partitions, partition_count: total}) {
   return [...places, total > places.length && `${number(total - places.length)} more`].filter(Boolean).join(', ');
 }
 
-const abort = (t) => ask({
-  title: `Abort the transaction of ${visible(t.transactional_id)}?`,
-  text: [
-    `This discards its records in ${count(t.partition_count, 'partition')}. Their readers go on, and its producer gets an error.`,
-    'A stopped Flink job commits its last transaction when it is restored, and loses those records if you abort it.',
-  ],
-  action: 'Abort transaction',
-  send: async () => {
-    await call('POST', 'transactions/abort', {transactional_id: t.transactional_id, number: t.number});
-    return 'Aborted the transaction';
-  },
-});
+// askToAbort names all that an abort discards. A topic's list shows only that topic's partitions, so it asks for the others.
+async function askToAbort(listed) {
+  const {transactions} = await get('transactions');
+  const t = transactions.find((open) => open.producer_id === listed.producer_id && open.number === listed.number) ?? listed;
+  const names = t.partitions.map((p) => partitionName(p.topic, p.partition)), unnamed = t.partition_count - names.length;
+  if (unnamed > 0) names.push(`${number(unnamed)} more, which may be in other topics`);
+  ask({
+    title: `Abort the transaction of ${visible(t.transactional_id)}?`,
+    text: [
+      `This discards its records in ${count(t.partition_count, 'partition')}${names.length > 0 ? `: ${names.join(', ')}` : ''}.`,
+      'Their readers go on, and its producer gets an error.',
+      'A stopped Flink job commits its last transaction when it is restored, and loses those records if you abort it.',
+    ],
+    action: 'Abort transaction',
+    send: async () => {
+      await call('POST', 'transactions/abort', {transactional_id: t.transactional_id, number: t.number});
+      return 'Aborted the transaction';
+    },
+  });
+}
 
 export function transactionsView(view) {
   const load = async () => {
@@ -35,7 +43,7 @@ export function transactionsView(view) {
       ['Age', (t) => duration(t.age_ms), 'number steady'],
       ['Timeout', (t) => t.timeout_ms > 0 && duration(t.timeout_ms), 'number'],
       ['Holds', holdsOf],
-      ['Action', (t) => t.transactional_id && danger('Abort', () => abort(t))],
+      ['Action', (t) => t.transactional_id && danger('Abort', act(() => askToAbort(t)))],
     ]), more > 0 && h('p.note', `${count(more, 'newer transaction')} left out`)];
   };
   return [heading(view.topic ? `Open transactions of ${view.topic}` : 'Open transactions'), live(view.signal, load)];
