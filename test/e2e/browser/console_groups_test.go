@@ -21,7 +21,7 @@ func watchAGroup(t *testing.T, p person, broker string) {
 	p.goTo("topics/footfall/consumers")
 	p.sees("<b>eu</b> Stable classic 1 7")
 	p.click("Groups", "<b>eu</b>")
-	p.sees("<i>007", "footfall 0–59 7", "footfall:1 – 0 –", "footfall:2 1 8 7")
+	p.sees("<i>007", "footfall 0–59 7", "footfall:1 – 0 0", "footfall:2 1 8 7")
 	p.click("Next →")
 	p.sees("footfall:59")
 	p.run(size(375, 700, true))

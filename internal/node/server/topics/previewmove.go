@@ -32,7 +32,7 @@ func (s *Service) previewMove(ctx context.Context, name string, rows []catalog.T
 	ctx, cancel := context.WithTimeout(ctx, countTimeout)
 	defer cancel()
 	p := &logv1.MovePreview{Offsets: make([]uint64, 1)}
-	if len(rows) > 1 {
+	if record.BaseTopic(name) == name {
 		_, last, _ := record.SplitPartition(rows[len(rows)-1].Name)
 		p.Offsets = make([]uint64, last+1) // dead letters may lack some partitions
 	}
