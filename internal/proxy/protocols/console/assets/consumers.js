@@ -1,11 +1,12 @@
 // The lists of cursors and queues, and one cursor.
 
-import {call, describeTopic, get, list, locate, offsetIn, recordsBetween} from './api.js';
+import {call, describeTopic, get, list} from './api.js';
 import {h} from './dom.js';
 import {count, duration, number} from './format.js';
-import {ask, field, pointField, searchBox} from './forms.js';
+import {ask, searchBox} from './forms.js';
 import {groupsOfTopic} from './groups.js';
 import {live, state} from './live.js';
+import {askToRewind} from './losses.js';
 import {baseOf} from './names.js';
 import {badge, button, danger, go, heading, link, pageSize, pager, table, tiles, topicCrumbs} from './parts.js';
 import {preview, recordTable} from './record.js';
@@ -79,12 +80,10 @@ export const consumersView = (view) => [
   Object.entries(kinds).map(([kind, {title}]) => [h('h2', `${title}s`), consumerList(kind, {...view, path: `topics/${view.topic}/${kind}`, query: {}})]),
 ];
 
-// describeConsumer returns the cursor or queue of a view. Under a bare name, the API counts the partitions that have it.
-// That becomes presentIn, and partitions is the topic's count.
+// describeConsumer returns the cursor or queue of a view, with the topic's number of partitions. The API counts only those that have it.
 export async function describeConsumer({topic, path, signal}) {
   const consumer = await get(path, {}, signal);
-  if (!consumer.partitions) return consumer;
-  return {...consumer, presentIn: consumer.partitions, partitions: (await describeTopic(topic, signal)).partitions};
+  return {...consumer, partitions: consumer.partitions && (await describeTopic(topic, signal)).partitions};
 }
 
 export const scopeOf = ({topic}, {partitions}) => partitions && `This applies in all ${partitions} partitions of ${topic}.`;
@@ -93,38 +92,6 @@ export const scopeOf = ({topic}, {partitions}) => partitions && `This applies in
 export function partitionSwitch({topic, path}, {partitions}) {
   if (topic === baseOf(topic)) return partitionSelect({name: topic, partitions}, path);
   return link('All partitions', path.replace(/^topics\/[^/]+/, `topics/${baseOf(topic)}`));
-}
-
-// askToRewindAll is askToRewind for all partitions, where no offset can stand for the point.
-export function askToRewindAll({topic, name, path}, {partitions, presentIn}, ...text) {
-  if (presentIn < partitions) text.push(`So far, ${name} exists in only ${count(presentIn, 'partition')}. This may create it in the others.`);
-  const confirm = ({point}) => {
-    if (offsetIn(point) !== null) throw new Error(`Each partition of ${topic} has its own offsets. Give a time, or choose a partition first.`);
-    ask({
-      title: `Move ${name} to ${point} in all ${partitions} partitions?`, text, action: 'Rewind',
-      async send() {
-        await call('POST', `${path}/rewind`, {to: point});
-        return `Moved ${name} to ${point}.`;
-      },
-    });
-  };
-  const hint = 'earliest, latest, or when a record was appended: 2024-03-01 09:00 UTC, or an age like 2h.';
-  ask({title: `Rewind ${name}`, fields: field('Continue at', 'point', {required: true, hint}), action: 'Next', kind: 'primary', send: confirm});
-}
-
-// askToRewind asks for a point, then shows what explain says about it, and sends exactly the offset that it has shown.
-export function askToRewind({topic, name, path}, explain, find = locate) {
-  const confirm = async ({point}) => {
-    const [to, consumer] = await Promise.all([find(topic, point), get(path)]);
-    ask({
-      title: `Move ${name} to offset ${to.offset}?`, text: explain(to, consumer), action: 'Rewind',
-      async send() {
-        await call('POST', `${path}/rewind`, {to: to.offset});
-        return `Moved ${name} to offset ${to.offset}.`;
-      },
-    });
-  };
-  ask({title: `Rewind ${name}`, fields: pointField('Continue at'), action: 'Next', kind: 'primary', send: confirm});
 }
 
 // deleteButton is only for the whole consumer. In one partition, its readers would create it again and repeat the records.
@@ -138,13 +105,6 @@ export function deleteButton({topic, name, path}, noun, ...text) {
     },
   }));
 }
-
-const explainRewind = ({offset, gaps}, {next_offset: next, topic}) => [
-  `The cursor is at offset ${next} of ${topic}.`,
-  offset > next
-    ? `Its readers will skip ${count(recordsBetween({gaps}, next, offset), 'record')}.`
-    : `Its readers will get ${count(recordsBetween({gaps}, offset, next), 'record')} again.`,
-];
 
 // nextOf returns the cursor of the partition with the oldest unread record, and the first such records.
 async function nextOf({topic, name, signal}) {
@@ -161,9 +121,6 @@ export function cursorView(view) {
   return [heading(name, [link('Cursors', 'cursors'), link(topic, `topics/${topic}`)]), live(signal, async () => {
     const cursor = await describeConsumer(view);
     const next = await nextOf(view), where = next?.topic === topic ? '' : ` in ${next?.topic}`;
-    const rewind = () => cursor.partitions
-      ? askToRewindAll(view, cursor, 'Its readers will skip the unread records before that point, and get all later ones, even if they have read them.')
-      : askToRewind(view, explainRewind);
     return [
       tiles([...lagTiles(path, cursor), next && [`Next offset${where}`, link(next.next_offset, `topics/${next.topic}`, {order: 'oldest', from: next.next_offset})]]),
       await heldNote(cursor, topic, signal),
@@ -171,7 +128,7 @@ export function cursorView(view) {
       cursor.standbys > 0 && h('p.note', `Waiting to take over: ${count(cursor.standbys, 'standby')}.`),
       h('div.row',
         partitionSwitch(view, cursor),
-        button('Rewind…', rewind),
+        button('Rewind…', () => askToRewind(view, 'cursor')),
         deleteButton(view, 'cursor', scopeOf(view, cursor), 'Its progress is lost. The records stay.',
           'A reader that still uses the cursor creates it again, and may read all records again.')),
       next?.records.length > 0 && [h('h2', `Next records${where}`), recordTable(next.topic, next.records)],

@@ -1,12 +1,13 @@
 // One queue, and the changes to all of it.
 
-import {call, get, locateJobs, offsetsOf, recordsBetween} from './api.js';
-import {askToRewind, askToRewindAll, deleteButton, describeConsumer, lagTiles, partitionSwitch, scopeOf} from './consumers.js';
+import {call} from './api.js';
+import {deleteButton, describeConsumer, lagTiles, partitionSwitch, scopeOf} from './consumers.js';
 import {h} from './dom.js';
 import {count, exactDuration, number} from './format.js';
 import {act, ask, field} from './forms.js';
 import {jobList, jobSearch, states} from './jobs.js';
 import {live} from './live.js';
+import {askToPurge, askToRewind} from './losses.js';
 import {partitionName} from './names.js';
 import {button, danger, facts, heading, href, link, tabs, tiles} from './parts.js';
 import {fullTime} from './record.js';
@@ -20,9 +21,6 @@ export function queueView(view) {
       await call('PATCH', path, {paused: isPaused});
       return isPaused ? `Paused ${name}.` : `Resumed ${name}.`;
     });
-    const rewind = () => queue.partitions
-      ? askToRewindAll(view, queue, 'Workers will run all jobs from there on, including the finished ones. Unfinished jobs before that point will never run.', forgets(queue))
-      : askToRewind(view, explainRewind, locateQueue);
     return [
       tiles([...lagTiles(path, queue), ['Idle workers', number(queue.waiting)]]),
       await heldNote(queue, view.topic, view.signal),
@@ -33,8 +31,8 @@ export function queueView(view) {
         (paused || somePaused) && button('Resume', setPaused(false), {class: 'primary'}),
         button('Settings…', () => askForSettings(view, queue)),
         button('Redrive all dead…', () => askToRedrive(view, queue), {disabled: !jobs?.dead}),
-        button('Rewind…', rewind),
-        danger('Purge…', act(() => askToPurge(view, queue))),
+        button('Rewind…', () => askToRewind(view, 'queue')),
+        danger('Purge…', act(() => askToPurge(view))),
         deleteButton(view, 'queue', scopeOf(view, queue),
           `It forgets its settings, ${count(queue.lag + (queue.held ?? 0), 'unfinished job')} and ${count(jobs?.dead ?? 0, 'dead job')}. Records and dead letters stay.`,
           'Its workers fail until someone creates the queue again.')),
@@ -62,54 +60,11 @@ const paceOf = ({
   cron && ['Next job', next && !paused ? fullTime(next, zone || undefined) : `None${paused ? ' while the queue is paused' : ''}`],
 ]);
 
-async function locateQueue(topic, point) {
-  const [to, {lowest_offset: readable}] = await Promise.all([locateJobs(topic, point), offsetsOf(topic)]);
-  return {...to, readable};
-}
-
-const forgets = (queue) => `The queue forgets all attempts, ${count(queue.in_flight, 'lease')} and ${count(queue.jobs?.dead ?? 0, 'dead job')}.`;
-
-const explainRewind = ({offset, readable, gaps, next_offset: next}, queue) => [
-  offset < readable && `The queue keeps its pinned jobs at offsets ${offset} to ${readable - 1}.`,
-  `Workers will run the ${count(recordsBetween({gaps}, Math.max(offset, readable), next), 'job')} ${offset < readable ? 'after those' : 'from there on'}, including the finished ones.`,
-  offset > queue.first_open_offset && `Unfinished jobs at offsets ${queue.first_open_offset} to ${offset - 1} will never run.`,
-  forgets(queue),
-];
-
 function askToRedrive(view, queue) {
   const {name, path} = view, {dead} = queue.jobs;
   ask({
     title: `Redrive all dead jobs of ${name}?`, text: [scopeOf(view, queue), `${count(dead, 'job')} will run again, with all attempts.`], action: 'Redrive all', kind: 'primary',
     send: async () => `Redrove ${count((await call('POST', `${path}/redrive`, {all_dead: true})).count, 'job')}.`,
-  });
-}
-
-// endsOf returns the name and the next offset of each partition that a purge must cover.
-async function endsOf({topic, name}, {partitions}) {
-  if (!partitions) return [await offsetsOf(topic)];
-  const ends = [];
-  let after;
-  do {
-    const {queues, more} = await get(`topics/${topic}/queues`, {after});
-    for (const q of queues.filter((q) => q.name === name && q.lag > 0)) ends.push(await get(`topics/${q.topic}`));
-    after = more && `${queues.at(-1).topic}/${queues.at(-1).name}`;
-  } while (after);
-  return ends;
-}
-
-async function askToPurge(view, queue) {
-  const {name, path} = view;
-  const ends = await endsOf(view, queue); // first, so that the counts cover all that the purge does
-  const {lag, jobs = {}} = await get(path);
-  const byState = Object.entries(jobs).filter(([state, n]) => n > 0 && state !== 'dead').map(([state, n]) => `${number(n)} ${state}`);
-  ask({
-    title: `Purge the queue ${name}?`, action: `Purge ${count(lag, 'job')}`,
-    text: [scopeOf(view, queue), `This cancels all unfinished jobs: ${byState.join(', ') || number(lag)}. They will not run.`, 'Dead jobs, jobs that arrive from now on, and the records stay.'],
-    async send() {
-      let cancelled = 0;
-      for (const end of ends) cancelled += (await call('POST', `topics/${end.name}/queues/${name}/purge`, {before: end.next_offset})).count;
-      return `Cancelled ${count(cancelled, 'job')}.`;
-    },
   });
 }
 
