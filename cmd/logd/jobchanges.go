@@ -29,16 +29,16 @@ their jobs. No key is deleted. On a terminal, the command asks first.` + byKeyHe
 queue cancel -topic orders -record-key ann mail`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			yes := yesFlag(fs)
-			return chosenJobsAction(fs, env, func(ctx context.Context, c *consumerCall, offsets []uint64) error {
-				if err := c.ask(*yes || len(offsets) == 0, "This cancels %d of the jobs of queue %s.", len(offsets), c.title()); err != nil {
+			return chosenJobsAction(fs, env, func(ctx context.Context, c *consumerCall, chosen jobrange.Chosen) error {
+				if err := c.ask(*yes || chosen.Len() == 0, "This cancels %d of the jobs of queue %s.", chosen.Len(), c.title()); err != nil {
 					return err
 				}
-				n, err := c.queue().Cancel(ctx, offsets)
+				n, err := c.queue().Cancel(ctx, chosen)
 				if err != nil {
 					return err
 				}
 				// A finished job is what the user wants, so the command is idempotent.
-				if err := checkChanged(offsets, n, "already finished"); err != nil {
+				if err := checkChanged(chosen.Len(), n, "already finished"); err != nil {
 					defer warnf(env)("%v", err)
 				}
 				return c.writeCount("Jobs cancelled in", n)
@@ -64,12 +64,12 @@ queue move -topic orders -delay 7d -record-key ann mail`,
 				due = &d
 				return err
 			})
-			move := chosenJobsAction(fs, env, func(ctx context.Context, c *consumerCall, offsets []uint64) error {
-				n, err := c.queue().Move(ctx, *due, offsets)
+			move := chosenJobsAction(fs, env, func(ctx context.Context, c *consumerCall, chosen jobrange.Chosen) error {
+				n, err := c.queue().Move(ctx, *due, chosen)
 				if err != nil {
 					return err
 				}
-				return cmp.Or(c.writeCount("Jobs moved in", n), checkChanged(offsets, n, "finished, leased, waiting for a retry, or in line for their key"))
+				return cmp.Or(c.writeCount("Jobs moved in", n), checkChanged(chosen.Len(), n, "finished, leased, waiting for a retry, or in line for their key"))
 			})
 			return func(ctx context.Context, args []string) error {
 				if due == nil {
@@ -98,7 +98,7 @@ The command then fails if you chose a job in another state.` + changeJobsHelp,
 				if err != nil {
 					return err
 				}
-				return cmp.Or(c.writeCount("Jobs made ready in", n), checkChanged(offsets, n, "not scheduled, delayed or dead"))
+				return cmp.Or(c.writeCount("Jobs made ready in", n), checkChanged(len(offsets), n, "not scheduled, delayed or dead"))
 			})
 		},
 	}
@@ -132,7 +132,7 @@ queue redrive -topic orders -n 1 mail`,
 				}
 				err = c.format.Answer(c.env.Stdout, redriveResult{consumerJSON{c.Topic, c.Name}, n},
 					fmt.Sprintf("==> Dead letters sent back to queue %s: %d\n", c.title(), n))
-				return cmp.Or(err, checkChanged(offsets, n, "not dead"))
+				return cmp.Or(err, checkChanged(len(offsets), n, "not dead"))
 			})
 		},
 	}
@@ -195,8 +195,8 @@ func (c *consumerCall) ask(yes bool, warning string, args ...any) error {
 }
 
 // checkChanged returns an error if a command has left some of the chosen jobs as they were.
-func checkChanged(offsets []uint64, changed uint64, why string) error {
-	if n := uint64(len(offsets)); changed < n {
+func checkChanged(chosen int, changed uint64, why string) error {
+	if n := uint64(chosen); changed < n {
 		return fmt.Errorf("ignored %d of the jobs (%s); 'logd queue job' shows a job's state", n-changed, why)
 	}
 	return nil

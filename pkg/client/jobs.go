@@ -39,40 +39,37 @@ type JobFilter struct {
 // Jobs returns the jobs that f selects, by partition and offset. It fetches them page by page, so they are no snapshot.
 // An error is the last element.
 func (q *Queue) Jobs(ctx context.Context, f JobFilter) iter.Seq2[*logv1.Job, error] {
-	return func(yield func(*logv1.Job, error) bool) {
-		partition := f.FromPartition
-		pagedJobs(f, func(from uint64, limit uint32) (jobPage, error) {
-			page, err := q.client.jobs.List(ctx, &logv1.ListJobsRequest{
-				Topic: q.topic, Queue: q.name, State: f.State, FromPartition: partition, Offset: from, Limit: limit,
-			})
-			jobs := page.GetJobs()
-			if len(jobs) == 0 {
-				return jobPage{}, err
-			}
-			last := jobs[len(jobs)-1]
-			partition = new(last.GetPartition()) // also for a topic with one, which may grow meanwhile
-			return jobPage{jobs, page.GetMore(), last.GetOffset() + 1}, err
-		})(yield)
-	}
+	return pagedJobs(f, func(partition *uint32, from uint64, limit uint32) (jobPage, error) {
+		page, err := q.client.jobs.List(ctx, &logv1.ListJobsRequest{
+			Topic: q.topic, Queue: q.name, State: f.State, FromPartition: partition, Offset: from, Limit: limit,
+		})
+		jobs := page.GetJobs()
+		if len(jobs) == 0 {
+			return jobPage{}, err
+		}
+		last := jobs[len(jobs)-1]
+		return jobPage{jobs, page.GetMore(), last.GetPartition(), last.GetOffset() + 1}, err
+	})
 }
 
 type jobPage struct {
-	jobs []*logv1.Job
-	more bool
-	next uint64
+	jobs          []*logv1.Job
+	more          bool
+	nextPartition uint32
+	next          uint64
 }
 
 // pagedJobs yields the jobs of successive pages, from f.From on and up to f.Limit.
-func pagedJobs(f JobFilter, fetch func(from uint64, limit uint32) (jobPage, error)) iter.Seq2[*logv1.Job, error] {
+func pagedJobs(f JobFilter, fetch func(partition *uint32, from uint64, limit uint32) (jobPage, error)) iter.Seq2[*logv1.Job, error] {
 	return func(yield func(*logv1.Job, error) bool) {
-		from := f.From
+		partition, from := f.FromPartition, f.From
 		var count uint64
 		for f.Limit == 0 || count < f.Limit {
 			var limit uint32
 			if f.Limit > 0 {
 				limit = uint32(min(f.Limit-count, maxJobsPerPage))
 			}
-			page, err := fetch(from, limit)
+			page, err := fetch(partition, from, limit)
 			if err != nil {
 				yield(nil, err)
 				return
@@ -86,6 +83,7 @@ func pagedJobs(f JobFilter, fetch func(from uint64, limit uint32) (jobPage, erro
 			if !page.more {
 				return
 			}
+			partition = new(page.nextPartition) // also for a topic with one, which may grow meanwhile
 			from = page.next
 		}
 	}

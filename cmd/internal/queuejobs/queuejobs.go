@@ -73,44 +73,53 @@ func list(ctx context.Context, queue *client.Queue, key string, f client.JobFilt
 	return queue.JobsOfKey(ctx, key, f)
 }
 
-// OffsetsOfKey returns the jobs of a key, which must not be empty.
-func (q Queue) OffsetsOfKey(ctx context.Context, key string) (offsets []uint64, _ error) {
+// ChooseByKey returns the jobs of a key, which must not be empty.
+func (q Queue) ChooseByKey(ctx context.Context, key string) (jobrange.Chosen, error) {
+	chosen := jobrange.Chosen{}
 	for j, err := range q.Jobs(ctx, key, client.JobFilter{}) {
 		if err != nil {
 			return nil, err
 		}
-		offsets = append(offsets, j.GetOffset())
+		chosen.Add(q.Topic, j)
 	}
-	return offsets, nil
+	return chosen, nil
 }
 
-// Move gives the jobs at the offsets another due time, and returns how many it has changed.
-func (q Queue) Move(ctx context.Context, due client.Due, offsets []uint64) (moved uint64, _ error) {
-	err := q.atLeader(ctx, func(ctx context.Context, queue *client.Queue) error {
-		n, err := queue.Move(ctx, due, offsets...)
-		moved = max(moved, n) // each attempt moves and counts the same jobs again
-		return err
+// Move gives the jobs another due time, and returns how many it has changed.
+func (q Queue) Move(ctx context.Context, due client.Due, chosen jobrange.Chosen) (uint64, error) {
+	total, err := chosen.Change(func(partition string, offsets []uint64) (moved uint64, err error) {
+		err = q.in(partition).atLeader(ctx, func(ctx context.Context, queue *client.Queue) error {
+			n, err := queue.Move(ctx, due, offsets...)
+			moved = max(moved, n) // each attempt moves and counts the same jobs again
+			return err
+		})
+		return moved, err
 	})
-	return moved, withCount(err, moved)
+	return total, withCount(err, total)
 }
 
-// Cancel finishes the jobs at the offsets, and returns how many it has changed.
-func (q Queue) Cancel(ctx context.Context, offsets []uint64) (uint64, error) {
-	return q.change(ctx, (*client.Queue).Cancel, offsets)
+func (q Queue) in(partition string) Queue { return Queue{q.Connect, partition, q.Name} }
+
+// Cancel finishes the jobs, and returns how many it has changed.
+func (q Queue) Cancel(ctx context.Context, chosen jobrange.Chosen) (uint64, error) {
+	return q.change(ctx, (*client.Queue).Cancel, chosen)
 }
 
 // RunNow makes the jobs at the offsets ready, and returns how many it has changed.
 func (q Queue) RunNow(ctx context.Context, offsets []uint64) (uint64, error) {
-	return q.change(ctx, (*client.Queue).RunNow, offsets)
+	return q.change(ctx, (*client.Queue).RunNow, jobrange.Chosen{q.Topic: offsets})
 }
 
 // change calls a method of the queue, and returns how many jobs it has changed.
-func (q Queue) change(ctx context.Context, method func(*client.Queue, context.Context, ...uint64) (uint64, error), offsets []uint64) (total uint64, err error) {
-	err = q.atLeader(ctx, func(ctx context.Context, queue *client.Queue) error {
-		n, err := method(queue, ctx, offsets...)
-		// An attempt that fails may have changed some jobs, which the next attempt does not count again.
-		total += n
-		return err
+func (q Queue) change(ctx context.Context, method func(*client.Queue, context.Context, ...uint64) (uint64, error), chosen jobrange.Chosen) (uint64, error) {
+	total, err := chosen.Change(func(partition string, offsets []uint64) (changed uint64, err error) {
+		err = q.in(partition).atLeader(ctx, func(ctx context.Context, queue *client.Queue) error {
+			n, err := method(queue, ctx, offsets...)
+			// An attempt that fails may have changed some jobs, which the next attempt does not count again.
+			changed += n
+			return err
+		})
+		return changed, err
 	})
 	return total, withCount(err, total)
 }

@@ -34,7 +34,7 @@ var notForOnePartition = strings.Fields(`Topics/Produce Topics/ProduceStream Top
 var coversAllPartitions = strings.Fields(`Topics/ListCursors Topics/DeleteCursor"cursor":"c", Topics/Consume"cursor":"c", Topics/Commit"cursor":"c","done":"DONE",
 
 	Topics/Receive Topics/Ack Topics/AckStream Topics/SetQueue Topics/ListQueues Topics/DeleteQueue
-	Jobs/Retry Jobs/Release Jobs/List Jobs/Purge Jobs/Rewind
+	Jobs/Retry Jobs/Release Jobs/List Jobs/Find Jobs/Purge Jobs/Rewind
 
 	Keys/Get Keys/GetMany Node/FetchKey Node/FetchKeys`)
 
@@ -48,6 +48,7 @@ var requestVariants = map[string][]string{
 	"Node/HoldCursor":      {`"cursor":"c","done":"DONE",`},
 	"Topics/Erase":         {`"ranges":[{"next":1}],`, `"delete_key":"aw==",`},
 	"Jobs/List":            {``, `"offset":1,`},
+	"Jobs/Find":            {``, `"offset":1,`},
 	"Jobs/Purge":           {``, `"before":0,`},
 	"Jobs/Rewind":          {``, `"offset":0,`},
 	"Jobs/Move":            {`"delay_ms":0,`},

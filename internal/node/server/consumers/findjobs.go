@@ -25,13 +25,18 @@ func (s *Service) FindJobs(ctx context.Context, in *call.Frame) (*call.Frame, er
 	if err != nil {
 		return nil, err
 	}
-	query := dispatch.JobQuery{Key: req.GetKey(), From: record.Offset(req.GetOffset()), Limit: jobsPerPage(req.GetLimit()), States: states}
-	return s.readJobs(ctx, s.permitConsumer, queueOf(&req), func() (proto.Message, error) {
-		page, err := s.Replica.Consumers().Find(ctx, queueOf(&req).Consumer, query)
+	name := queueOf(&req)
+	query := dispatch.JobQuery{
+		Key: req.GetKey(), From: record.Offset(req.GetOffset()), Limit: jobsPerPage(req.GetLimit()), States: states,
+		IsWhole: name.isBare(), FromPartition: req.FromPartition,
+	}
+	return s.readJobs(ctx, s.permitWhole, name, func() (proto.Message, error) {
+		page, err := s.Replica.Consumers().Find(ctx, name.Consumer, query)
 		if err != nil {
 			return nil, explainFind(req.GetTopic(), err)
 		}
-		return &logv1.FindJobsResponse{Jobs: describeJobs(page.Jobs), More: page.More, Next: uint64(page.Next)}, checkLargeJobs(ctx, req.GetTopic(), page.Jobs...)
+		resp := &logv1.FindJobsResponse{Jobs: describeJobs(page.Jobs), More: page.More, Next: uint64(page.Next), NextPartition: page.NextPartition}
+		return resp, checkLargeJobs(ctx, req.GetTopic(), page.Jobs...)
 	})
 }
 

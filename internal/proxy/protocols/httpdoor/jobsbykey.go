@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/logd-io/logd/internal/clients/jobrange"
 	"github.com/logd-io/logd/internal/wire/recordjson"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
@@ -31,7 +32,10 @@ func (jobHandler) page(ctx context.Context, x *exchange, list *logv1.ListJobsReq
 		err := x.backend.step(ctx, func() error { return x.backend.call(ctx, logv1.Jobs_List_FullMethodName, list, resp) })
 		return resp, err
 	}
-	req := &logv1.FindJobsRequest{Topic: list.GetTopic(), Queue: list.GetQueue(), State: list.GetState(), Offset: list.GetOffset(), Limit: list.GetLimit(), Key: key}
+	req := &logv1.FindJobsRequest{
+		Topic: list.GetTopic(), Queue: list.GetQueue(), State: list.GetState(), Limit: list.GetLimit(), Key: key,
+		FromPartition: list.FromPartition, Offset: list.GetOffset(),
+	}
 	for {
 		var resp logv1.FindJobsResponse
 		if err := x.backend.step(ctx, func() error { return x.backend.call(ctx, logv1.Jobs_Find_FullMethodName, req, &resp) }); err != nil {
@@ -40,13 +44,14 @@ func (jobHandler) page(ctx context.Context, x *exchange, list *logv1.ListJobsReq
 		if len(resp.GetJobs()) > 0 || !resp.GetMore() {
 			return &logv1.ListJobsResponse{Jobs: resp.GetJobs(), More: resp.GetMore()}, nil
 		}
+		req.FromPartition = new(resp.GetNextPartition())
 		req.Offset = resp.GetNext()
 	}
 }
 
 func (h jobHandler) cancel(ctx context.Context, x *exchange) error {
-	return h.changeChosen(ctx, x, logv1.Jobs_Cancel_FullMethodName, func(offsets []uint64) proto.Message {
-		return &logv1.CancelJobsRequest{Topic: x.topic, Queue: x.name(), Offsets: offsets}
+	return h.changeChosen(ctx, x, logv1.Jobs_Cancel_FullMethodName, func(topic string, offsets []uint64) proto.Message {
+		return &logv1.CancelJobsRequest{Topic: topic, Queue: x.name(), Offsets: offsets}
 	})
 }
 
@@ -55,8 +60,8 @@ func (h jobHandler) move(ctx context.Context, x *exchange) error {
 	if err != nil {
 		x.params.refuse("due", "%v", err)
 	}
-	return h.changeChosen(ctx, x, logv1.Jobs_Move_FullMethodName, func(offsets []uint64) proto.Message {
-		req := &logv1.MoveJobsRequest{Topic: x.topic, Queue: x.name(), Offsets: offsets, Due: &logv1.MoveJobsRequest_At{At: due.At}}
+	return h.changeChosen(ctx, x, logv1.Jobs_Move_FullMethodName, func(topic string, offsets []uint64) proto.Message {
+		req := &logv1.MoveJobsRequest{Topic: topic, Queue: x.name(), Offsets: offsets, Due: &logv1.MoveJobsRequest_At{At: due.At}}
 		if due.At == 0 {
 			req.Due = &logv1.MoveJobsRequest_DelayMs{DelayMs: uint64((due.Delay + time.Millisecond - 1).Milliseconds())}
 		}
@@ -65,18 +70,18 @@ func (h jobHandler) move(ctx context.Context, x *exchange) error {
 }
 
 // changeChosen changes the jobs that the parameter offsets or key names.
-func (h jobHandler) changeChosen(ctx context.Context, x *exchange, method string, request func(offsets []uint64) proto.Message) error {
+func (h jobHandler) changeChosen(ctx context.Context, x *exchange, method string, request func(topic string, offsets []uint64) proto.Message) error {
 	if x.params.Has("offsets") == x.params.Has("key") {
 		x.params.refuse("offsets", "choose jobs either with offsets=3,17 or with key=ann")
 	}
 	key := jobKey(&x.params)
 	if key == nil {
 		offsets := x.params.numbers("offsets")
-		return h.change(ctx, x, method, request(offsets), offsets)
+		return h.change(ctx, x, method, request(x.topic, offsets), offsets)
 	}
 	var count uint64
 	var chosen int
-	// The oldest jobs go first. They expire first, so a move beyond the retention period fails before it changes any.
+	// A partition's oldest jobs go first. They expire first, so a move beyond the retention period fails before it changes any there.
 	list := &logv1.ListJobsRequest{Topic: x.topic, Queue: x.name(), Limit: jobsPerChange}
 	for more := true; more; {
 		page, err := h.page(ctx, x, list, key)
@@ -84,20 +89,22 @@ func (h jobHandler) changeChosen(ctx context.Context, x *exchange, method string
 			return err
 		}
 		more = page.GetMore()
-		var offsets []uint64
+		onPage := jobrange.Chosen{}
 		for _, j := range page.GetJobs() {
-			offsets = append(offsets, j.GetOffset())
+			onPage.Add(x.topic, j)
+			list.FromPartition = new(j.GetPartition())
 			list.Offset = j.GetOffset() + 1
 		}
-		if offsets == nil {
-			break
-		}
-		var resp logv1.ChangeJobsResponse
-		if err := x.backend.step(ctx, func() error { return x.backend.call(ctx, method, request(offsets), &resp) }); err != nil {
+		changed, err := onPage.Change(func(partition string, offsets []uint64) (uint64, error) {
+			var resp logv1.ChangeJobsResponse
+			err := x.backend.step(ctx, func() error { return x.backend.call(ctx, method, request(partition, offsets), &resp) })
+			return resp.GetCount(), err
+		})
+		if err != nil {
 			return err
 		}
-		count += resp.GetCount()
-		chosen += len(offsets)
+		count += changed
+		chosen += onPage.Len()
 	}
 	return respondChanged(x, method, count, max(chosen, 1)) // a key without jobs has had none moved either
 }

@@ -29,23 +29,41 @@ func inParallel(n int, do func(i int) error) error {
 // JobsOfAll is Jobs for a bare topic, by partition and offset. The offset from lies in the given partition. Without one, an offset
 // above 0 gives a *catalog.PartitionedError if there are several.
 func (d *Dispatcher) JobsOfAll(ctx context.Context, name record.Consumer, partition *uint32, from record.Offset, limit int, states ...jobs.State) (list []Job, more bool, _ error) {
+	bytesLeft := maxResponseBytes
+	err := d.inspectEach(ctx, name, partition, from, func(in *inspection, number *uint32, from record.Offset) (isFull bool, err error) {
+		var page []Job
+		page, more, err = in.page(ctx, from, limit-len(list), bytesLeft, states)
+		for _, j := range page {
+			j.Partition = number
+			bytesLeft -= len(j.Record)
+			list = append(list, j)
+		}
+		return more, err
+	})
+	return list, more, err
+}
+
+// partitionVisitor reads the jobs of one partition from an offset on. number is nil if the topic has only one partition.
+type partitionVisitor func(in *inspection, number *uint32, from record.Offset) (isFull bool, _ error)
+
+// inspectEach visits the partitions of a bare topic that have the queue, until a page is full. It begins as JobsOfAll does.
+func (d *Dispatcher) inspectEach(ctx context.Context, name record.Consumer, partition *uint32, from record.Offset, visit partitionVisitor) error {
 	t, err := d.confirmLeadership(ctx, name)
 	if err != nil {
-		return nil, false, err
+		return err
 	}
 	count := uint32(d.topics.Partitions(name.Topic))
 	var first uint32
 	switch {
 	case count == 0:
-		return nil, false, refusal(name, machine.NotFound)
+		return refusal(name, machine.NotFound)
 	case partition != nil:
 		first = *partition
 	case from > 0 && count > 1:
-		return nil, false, &catalog.PartitionedError{Topic: name.Topic}
+		return &catalog.PartitionedError{Topic: name.Topic}
 	}
 	absence := refusal(name, machine.NoConsumer)
-	bytesLeft := maxResponseBytes
-	for i := uint32(0); i < count && !more; i++ {
+	for i := range count {
 		if i < first && absence == nil {
 			continue
 		}
@@ -53,7 +71,7 @@ func (d *Dispatcher) JobsOfAll(ctx context.Context, name record.Consumer, partit
 		if isRefusal(err, machine.NoConsumer) || isRefusal(err, machine.NotFound) {
 			continue
 		} else if err != nil {
-			return nil, false, err
+			return err
 		}
 		absence = nil
 		if i < first {
@@ -61,20 +79,15 @@ func (d *Dispatcher) JobsOfAll(ctx context.Context, name record.Consumer, partit
 		} else if i > first {
 			from = 0
 		}
-		var page []Job
-		page, more, err = in.page(ctx, from, limit-len(list), bytesLeft, states)
-		if err != nil {
-			return nil, false, err
+		var number *uint32
+		if count > 1 {
+			number = new(i)
 		}
-		for _, j := range page {
-			if count > 1 {
-				j.Partition = new(i)
-			}
-			bytesLeft -= len(j.Record)
-			list = append(list, j)
+		if isFull, err := visit(in, number, from); isFull || err != nil {
+			return err
 		}
 	}
-	return list, more, absence
+	return absence
 }
 
 // RedriveAllDead is RedriveDead for each partition of a bare topic.
