@@ -21,14 +21,15 @@ import (
 	"github.com/logd-io/logd/pkg/proxy"
 )
 
-// startTokenProxy adds a proxy that wants tokens, and returns its URL.
-func startTokenProxy(t *testing.T, c *devcluster.Cluster, tokenFile string) string {
+// startProxy adds a proxy whose listener wants tokens as trust says, and returns its URL.
+func startProxy(t *testing.T, c *devcluster.Cluster, trust func(*config.Listener)) string {
 	t.Helper()
 	node := c.Nodes()[0]
 	conf, files := config.DefaultProxy(), c.Files("proxy1")
 	conf.Name, conf.Cluster, conf.DataDir = "proxy1", node.Config().Cluster, t.TempDir()
 	conf.Listener.Address, conf.Gossip.Address, conf.Admin.Address = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
-	conf.Listener.TokenFile, conf.Listener.AllowPlaintext, conf.Listener.RequireHeader = tokenFile, true, "Logd-Client"
+	conf.Listener.AllowPlaintext, conf.Listener.RequireHeader = true, "Logd-Client"
+	trust(&conf.Listener)
 	conf.Gossip.Key, conf.Gossip.RetryJoin = node.Config().GossipKey, []string{node.Agent().GossipAddr()}
 	conf.Upstream.TLS.CAFile, conf.Upstream.TLS.CertFile, conf.Upstream.TLS.KeyFile = files.CA, files.Cert, files.Key
 	p, err := proxy.Open(conf, proxy.Deps{})
@@ -48,7 +49,7 @@ func signIn(t *testing.T, b context.Context, c *devcluster.Cluster) {
 		return token
 	}
 	token := replaceToken()
-	home := startTokenProxy(t, c, file)
+	home := startProxy(t, c, func(l *config.Listener) { l.TokenFile = file })
 	p := visit(t, b, home, "topics/orders/records/7")
 	p.enter("Token", "not-"+token)
 	p.sees("wrong or was revoked")

@@ -23,6 +23,7 @@ func saveFiles(t *testing.T, p person) {
 	downloadForASpreadsheet(t, d)
 	downloadJobs(t, d)
 	downloadAllPartitions(t, d)
+	downloadAfterAJump(t, d)
 }
 
 // downloader is a person whose browser saves files in dir.
@@ -79,7 +80,7 @@ func downloadAHistory(t *testing.T, d downloader) {
 	d.goTo("topics/meter")
 	d.click("hex ff 00")
 	d.waitFor("118")
-	require.True(t, strings.Join(want, "") == d.download("All matches up to offset 119", "JSON lines", "meter.jsonl"))
+	require.True(t, strings.Join(want, "") == d.download("All matches", "JSON lines", "meter.jsonl"))
 	d.sees("Saved 60 records")
 	d.click("← Older")
 	d.waitFor("0")
@@ -102,7 +103,7 @@ func downloadForASpreadsheet(t *testing.T, d downloader) {
 	d.call(t, "POST", "topics/sheet/records", lines...)
 	d.goTo("topics/sheet")
 	for format, separator := range map[string]rune{"CSV": ',', "CSV with semicolons": ';'} {
-		rows := parseCSV(t, d.download("All records up to offset 16", format, "sheet.csv"), separator)
+		rows := parseCSV(t, d.download("All records", format, "sheet.csv"), separator)
 		require.Equal(t, []string{"offset", "time", "append_time", "key", "value", "headers", "tombstone", "due", "priority"}, rows[0])
 		require.Len(t, rows[1:], len(want))
 		for i, row := range rows[1:] {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/chromedp/chromedp"
+	"github.com/chromedp/chromedp/kb"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -26,6 +27,8 @@ p, proxy1, *, impersonate
 p, proxy1, *, produce
 p, proxy1, *, consume
 p, ann, orders, consume
+p, sso:bob, visits, consume
+p, sso:bob, visits, produce
 `
 
 func homeOf(c *devcluster.Cluster) string { return "http://" + c.Proxy() + "/" }
@@ -117,6 +120,8 @@ func followWhileNodesDie(t *testing.T, b context.Context) {
 		next += 10
 	}
 	p.call(t, "PUT", "topics/events")
+	p.call(t, "PUT", "topics/spread?partitions=3")
+	p.produce(t, "spread:2", 1)
 	p.goTo("topics/events")
 	p.click("Follow live")
 	p.sees("Waiting for the first record", "Can write and read")
@@ -132,6 +137,11 @@ func followWhileNodesDie(t *testing.T, b context.Context) {
 	second := killLeader()
 	list := visit(t, b, homeOf(c), "")
 	list.sees("No leader")
+	reader := visit(t, b, homeOf(c), "")
+	reader.sees("No leader")
+	eval[bool](reader.tab, `document.querySelector('.search').focus(); true`)
+	reader.run(chromedp.KeyEvent("spread" + kb.Enter))
+	reader.seesValues("x")
 	p.until("the line about health", `/not write/.test(person.text())`)
 	p.seesRows(span(29, 0)...)
 

@@ -107,6 +107,20 @@ export async function list(path, params, signal, budget) {
   };
 }
 
+// listRecords is list for a topic's records. The bound where reading begins, from or with order=newest until, may be a rowKey.
+// A plain offset there means partition 0 if the topic has several: it comes from before a growth.
+export async function listRecords(topic, params, signal, budget) {
+  const [start, end] = params.order === 'newest' ? ['until', 'from'] : ['from', 'until'];
+  const isOffset = (bound) => /^\d+$/.test(params[bound]);
+  const listAt = (page) => list(`topics/${topic}/records`,
+    {...params, page, [start]: null, ...isOffset(end) && {[end]: null}, clean_offset: null}, signal, budget);
+  if (/^\d+:\d+$/.test(params[start])) return listAt(params[start]);
+  return list(`topics/${topic}/records`, params, signal, budget).catch((error) => {
+    if (error.reason === 'PARTITIONED' && isOffset(start)) return listAt(`0:${params[start]}`);
+    throw error;
+  });
+}
+
 // describeTopic returns a topic with its settings, which only the list has.
 export async function describeTopic(name, signal) {
   const {topics: [topic]} = await get('topics', {prefix: name, n: 1}, signal);

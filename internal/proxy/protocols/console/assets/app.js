@@ -18,13 +18,13 @@ import {createView, settingsView} from './settings.js';
 import {partitionsView, topicsView} from './topics.js';
 import {transactionsView} from './transactions.js';
 
-const patterns = {':topic': `(?<topic>${namePattern})`, ':name': `(?<name>${namePattern})`, ':offset': '(?<offset>\\d+)'};
+const patterns = {':topic': `(?<topic>${namePattern})`, ':name': `(?<name>${namePattern})`, ':offset': '(?<offset>\\d+)', ':row': '(?<row>(?:\\d+:)?\\d+)'};
 
 const routes = [
   ['topics', topicsView, 'Topics'],
   ['new-topic', createView, 'Topics'],
   ['topics/:topic', recordsView, 'Topics'],
-  ['topics/:topic/records/:offset', recordView, 'Topics'],
+  ['topics/:topic/records/:row', recordView, 'Topics'],
   ['topics/:topic/history', historyView, 'Topics'],
   ['topics/:topic/consumers', consumersView, 'Topics'],
   ['topics/:topic/produce', produceView, 'Topics'],

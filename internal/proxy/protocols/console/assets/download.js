@@ -1,11 +1,12 @@
 // @ts-check
 // Saves records and jobs as files. Tables have only previews, so a download reads its rows again.
 
-import {call, list, TooLarge} from './api.js';
+import {call, listRecords, TooLarge} from './api.js';
 import {byteOrderMark, csvRow, maxCellLength, textCell} from './csv.js';
 import {h, patch} from './dom.js';
 import {count, keyText, number, size, wholeText} from './format.js';
 import {ask, field} from './forms.js';
+import {rowKey} from './names.js';
 
 /**
  * @typedef {string | {base64: string}} Bytes
@@ -88,37 +89,37 @@ const contentColumns = {
 };
 
 /**
- * askToDownloadRecords offers the records that a page shows, or all that match filter. topic has the offsets and the id,
- * unless it stands for several partitions.
- * @param {{name: string, id?: number, next_offset?: number}} topic
- * @param {Params} filter
- * @param {LogRecord[]} shown
- * @param {AbortSignal} signal
+ * askToDownloadRecords offers the records that a page shows, or all that match filter. After a jump, it first offers those from the
+ * page on.
+ * @param {{topic: string, topicId: string, filter: Params, shown: LogRecord[], hasJumped: boolean, signal: AbortSignal}} page
+ *   shown has at least one record, and the oldest first.
  */
-export function askToDownloadRecords(topic, filter, shown, signal) {
-  const offsets = shown.map(({offset}) => offset);
-  /** @type {Record<string, Params | null | undefined>} */
-  const ranges = {page: {from: Math.min(...offsets), until: Math.max(...offsets) + 1}, all: {until: topic.next_offset}};
+export function askToDownloadRecords({topic, topicId, filter, shown, hasJumped, signal}) {
   const all = Object.values(filter).some(Boolean) ? 'All matches' : 'All records';
+  /** @type {[string, string][]} */
+  const scopes = [['all', all], ['page', `This page: ${count(shown.length, 'record')}`]];
+  if (hasJumped) scopes.unshift(['onwards', `${all} from this page on`]);
+  const identity = (/** @type {LogRecord} */ {partition = 0, offset}) => rowKey({partition, offset}); // the topic may grow meanwhile
+  const onPage = new Set(shown.map(identity));
   askToDownload({
-    name: topic.name, noun: 'record', command: 'logd consume', signal,
+    name: topic, noun: 'record', command: 'logd consume', signal, scopes,
     text: `The file has whole records, oldest first, and at most ${size(maxBytes)}.`,
-    scopes: topic.next_offset === undefined ? [['all', `${all} of all partitions`]] : [
-      ['all', `${all} up to offset ${topic.next_offset - 1}`],
-      ['page', `This page: ${count(shown.length, 'record')}`],
-    ],
     /** @returns {AsyncIterable<{record: LogRecord, line: string}[]>} */
     async *pages(scope, {signal, budget}) {
-      for (let rest = ranges[scope]; rest;) {
+      /** @type {Params | null | undefined} */
+      let rest = {topic_id: topicId, from: scope === 'all' ? undefined : rowKey(shown[0])};
+      for (let left = scope === 'page' ? shown.length : Infinity; rest && left > 0;) {
         // The filter comes after rest, whose text cannot hold a binary key.
-        const page = await list(`topics/${topic.name}/records`, {topic_id: topic.id, ...rest, ...filter, n: 5000, with_times: true}, signal, budget);
-        yield page.records.map((record, i) => ({record, line: page.lines[i]}));
+        const page = await listRecords(topic, {...rest, ...filter, n: Math.min(left, 5000), with_times: true}, signal, budget);
+        const rows = page.records.map((record, i) => ({record, line: page.lines[i]}));
+        yield rows.filter(({record}) => scope !== 'page' || onPage.has(identity(record)));
+        left -= rows.length;
         rest = page.rest;
       }
     },
     lineOf: ({line}) => line + '\n',
     columns: {
-      ...topic.next_offset === undefined && {partition: ({record}) => record.partition},
+      ...'partition' in shown[0] && {partition: ({record}) => record.partition},
       offset: ({record}) => record.offset,
       time: ({record}) => record.time,
       append_time: ({record}) => record.append_time,

@@ -3,10 +3,10 @@
 import {call, get, list} from './api.js';
 import {h} from './dom.js';
 import {askToDownloadJobs} from './download.js';
-import {count, date, excerpt, headersOf, parseKey, relative, visible} from './format.js';
+import {bytesOf, count, date, excerpt, headersOf, parseKey, relative, visible} from './format.js';
 import {act, ask, field, form, keyField, submit} from './forms.js';
 import {live, state} from './live.js';
-import {partitionName, rowKey} from './names.js';
+import {parseRowKey, partitionName, rowKey} from './names.js';
 import {badge, button, danger, facts, go, heading, href, link, linkButton, pageSize, pager, table} from './parts.js';
 import {fullTime, keyLink, partitionColumn, preview, recordDetails, valueCell} from './record.js';
 
@@ -25,10 +25,21 @@ const stateBadge = (job) => [badge(job.state, states[job.state].tone), job.prior
 
 const isMovable = ({state, failures}) => ['scheduled', 'dead'].includes(state) || state === 'ready' && failures === 0;
 
+// A lease that has run out ends only when a worker next asks for jobs.
+const hasExpired = ({state, time}) => state === 'leased' && Date.parse(time) < Date.now();
+
+const timeLabel = (job) => hasExpired(job) ? 'Expired' : states[job.state].time;
+
+const keptErrorBytes = 128;
+
+// lastErrorOf ends an error that the queue has cut with a whole word, and shows the cut.
+const lastErrorOf = ({last_error: error = ''}) => bytesOf(error).length > keptErrorBytes - 4 ? error.replace(/\s+\S{0,30}$/, '') + '…' : error;
+
 function askToMove(title, text, send) {
+  const tomorrow = new Date(Date.now() + 864e5).toISOString().slice(0, 10);
   ask({
     title, text: [text, 'A dead job runs again, and a job loses its priority.'], action: 'Move', kind: 'primary', send,
-    fields: field('Due', 'due', {required: true, hint: 'A duration from now like 2h, or a time like 2030-03-01 09:00, which is UTC unless it ends like +01:00.'}),
+    fields: field('Due', 'due', {required: true, hint: `A duration from now like 2h, or a time like ${tomorrow} 09:00, which is UTC unless it ends like +01:00.`}),
   });
 }
 
@@ -108,34 +119,40 @@ export function jobList(view) {
         partitionColumn(jobs, (partition) => queueIn(view, partition)),
         ['State', stateBadge],
         ['Failures', (job) => job.failures, 'number'],
-        ['When', (job) => job.time && [`${states[job.state].time} ${relative(job.time)}`, h('div.note', date(job.time))]],
+        ['When', (job) => job.time && [`${timeLabel(job)} ${relative(job.time)}`, h('div.note', date(job.time))]],
         jobs.some((job) => job.record?.key) && ['Key', (job) => keyLink(topic, job.record?.key), 'key'],
         ['Value and last error', (job) => [
           job.record ? valueCell(job.record, {hasHeaders: false}) : badge('deleted by retention'),
-          job.last_error && h('div.line.error', excerpt(job.last_error)),
+          job.last_error && h('div.line.error', excerpt(lastErrorOf(job))),
         ], 'wide'],
       ]),
       pager(view, more && rowKey(jobs.at(-1))),
     ];
   };
-  const [after, afterPartition] = query.after?.split(':').reverse() ?? [];
-  const region = live(signal, () => get(`${path}/jobs`, {...filter, after, after_partition: afterPartition, n: pageSize, preview}, signal), {draw});
+  const {offset: after, partition: afterPartition = 0} = query.after ? parseRowKey(query.after) : {};
+  const region = live(signal, () => get(`${path}/jobs`, {...filter, after, after_partition: query.after && afterPartition, n: pageSize, preview}, signal), {draw});
   return region;
 }
 
 export function jobView({topic, name, offset, path, signal}) {
   const queuePath = `topics/${topic}/queues/${name}`, details = h('div.stack'), reasons = new Map();
-  // A job keeps 128 bytes of its error, and its dead letter more. The user may lack the permission to read that.
-  const errorOf = async ({dead_letter: letter, last_error: error}) => {
+  // A dead letter keeps more of an error than its job. The user may lack the permission to read that.
+  const errorOf = async (job) => {
+    const letter = job.dead_letter;
     if (letter !== undefined && !reasons.has(letter)) {
       const page = await list(`topics/${topic}.dead/records`, {from: letter, until: letter + 1, preview: 1}, signal).catch(() => null);
       reasons.set(letter, headersOf(page?.records[0] ?? {}).find(([name]) => name === 'logd-dead-reason')?.[1]);
     }
-    return reasons.get(letter) ?? error;
+    return reasons.get(letter) ?? lastErrorOf(job);
   };
   const load = async () => {
-    const [job, queue] = await Promise.all([get(path, {}, signal), get(queuePath, {}, signal)]);
-    const {meaning, time} = states[job.state], error = await errorOf(job);
+    const [job, queue] = await Promise.all([get(path, {}, signal), get(queuePath, {}, signal)]).catch((error) => {
+      // The address comes from before the topic grew.
+      if (error.reason === 'PARTITIONED') location.replace(href(`${queueIn({topic, name}, 0)}/jobs/${offset}`));
+      throw error;
+    });
+    const error = await errorOf(job);
+    const meaning = hasExpired(job) ? 'Its lease has expired. Its worker can still ack it until another asks for jobs.' : states[job.state].meaning;
     if (!details.firstChild) {
       details.append(h('div.stack', h('h2', 'Record'), job.record ? recordDetails(topic, job.record) : state('Retention has deleted the record')));
     }
@@ -145,7 +162,7 @@ export function jobView({topic, name, offset, path, signal}) {
         `${job.failures} of ${queue.max_attempts} failed`, job.expired_leases > 0 && `, ${job.expired_leases} by an expired lease`,
         job.state === 'dead' && job.failures < queue.max_attempts && ', and then it was given up',
       ]],
-      job.time && [time, fullTime(job.time)],
+      job.time && [timeLabel(job), fullTime(job.time)],
       error && ['Last error', h('span.data.error', excerpt(error))],
       job.dead_letter !== undefined && ['Dead letter', link(`${topic}.dead, offset ${job.dead_letter}`, `topics/${topic}.dead/records/${job.dead_letter}`)],
     ]), h('div.row', actions({topic, name}, [job]))];

@@ -2,7 +2,6 @@
 
 import {session} from './api.js';
 import {h, patch} from './dom.js';
-import {partitionNames, viewOf} from './names.js';
 
 export const refreshMs = 2000;
 
@@ -36,12 +35,7 @@ function titleOf({status}) {
   return {0: 'No connection', 400: 'Not accepted', 403: 'Permission denied', 404: 'Not found', 416: 'No such offset', 429: 'Too busy', 503: 'Unavailable'}[status];
 }
 
-const partitionChoice = ({topic, partitions}) => h('div.state', {role: 'status'},
-  h('b', 'Choose a partition'), h('p', `${topic} has ${partitions} partitions, each with its own records and offsets.`),
-  h('nav.row', {'aria-label': 'Partitions'}, partitionNames(topic, Number(partitions)).map((name) => h('a', {href: viewOf(name)}, name))));
-
 export function problem(error, advice) {
-  if (error.reason === 'PARTITIONED') return partitionChoice(error.metadata);
   return h('div.state', {role: 'alert', class: error.isTransient ? 'warn' : 'bad'},
     titleOf(error) && h('b', titleOf(error)), h('p', error.message), advice && h('p.note', advice));
 }

@@ -16,8 +16,10 @@ export const partitionNames = (name, count) => Array.from({length: count}, (_, i
 // rowKey identifies a record or a job in a list, which may cover several partitions.
 export const rowKey = ({partition, offset}) => partition === undefined ? offset : `${partition}:${offset}`;
 
+export function parseRowKey(key) {
+  const [offset, partition] = key.split(':').reverse().map(Number);
+  return {partition, offset};
+}
+
 // isSum tells whether a listed topic stands for several partitions. Its offsets then name no records.
 export const isSum = ({name, partitions}) => partitions > 1 && name === baseOf(name);
-
-// viewOf returns the URL of the current view for another topic.
-export const viewOf = (topic) => location.hash.replace(/topics\/[^/?]+/, `topics/${topic}`);

@@ -32,10 +32,13 @@ export function produceView(view) {
     if (delay && priority) throw new Error('Give a delay or a priority, not both.');
     if (file && value) throw new Error('Give a value or a file, not both.');
     if (!file && !value && !key && !headers) throw new Error('The record is empty. Give a value, a key or a header.');
-    const body = JSON.stringify({key: key ? inBase64(parseKey(key)) : undefined, headers: parseHeaders(headers), value: file ? await readFile(file) : value});
+    const body = JSON.stringify({
+      key: key ? inBase64(parseKey(key)) : undefined, headers: parseHeaders(headers), value: file ? await readFile(file) : value,
+      due: delay || undefined, priority: Number(priority) || undefined,
+    });
     if (body !== last.body) last = {body, id: 'console-' + crypto.getRandomValues(new Uint32Array(4)).join('-')};
     const {offset, partition} = await call('POST', `topics/${topic}/records`, {}, {
-      body, headers: {'Content-Type': 'application/x-ndjson', 'Idempotency-Key': last.id, ...delay && {'Logd-Delay': delay}, ...priority && {'Logd-Priority': priority}},
+      body, headers: {'Content-Type': 'application/x-ndjson', 'Idempotency-Key': last.id},
     });
     announce(`Appended to ${partitionName(topic, partition)} at offset ${offset}.`);
     if (!signal.aborted) go(`topics/${partitionName(topic, partition)}/records/${offset}`);

@@ -1,34 +1,28 @@
 // One record, and a table of records.
 
-import {describeTopic, list} from './api.js';
+import {describeTopic, listRecords} from './api.js';
 import {h, patch} from './dom.js';
 import {saveFile} from './download.js';
 import {bytesOf, date, dateIn, excerpt, headersOf, hexDump, indentJSON, isBinary, isJSON, isText, keyText, relative, shortKey, size, visible} from './format.js';
 import {live, state} from './live.js';
-import {partitionName, rowKey} from './names.js';
+import {marked} from './matches.js';
+import {baseOf, parseRowKey, partitionName, rowKey} from './names.js';
 import {badge, button, facts, heading, href, link, linkButton, table, topicCrumbs} from './parts.js';
 
 export const preview = 500; // bytes of a value in a table
 const shownAtFirst = 50_000; // characters of a value: a browser takes seconds to lay out a million
 
-// keyLink leads to a key's history, unless the key is too long for a URL.
+// keyLink leads to a key's history in all partitions, unless the key is too long for a URL.
 export function keyLink(topic, key, format = shortKey) {
   if (key === undefined) return null;
   const text = h('span.data', format(key));
   if (bytesOf(key).length > 4096) return text;
-  return h('a', {href: href(`topics/${topic}/history`, {key: keyText(key)}), title: keyText(key)}, text);
+  return h('a', {href: href(`topics/${baseOf(topic)}/history`, {key: keyText(key)}), title: keyText(key)}, text);
 }
 
 // A client can write the header too, but its record always has a time.
 const isErased = (record) => !record.time && record.value === '' && record.headers?.['logd-erased'] !== undefined;
 const absence = (record) => record.tombstone ? badge('key deleted', 'warn') : isErased(record) && badge('erased', 'warn');
-
-// marked highlights what the user has searched for, and begins near it.
-function marked(text, search) {
-  const at = search ? text.toLowerCase().indexOf(search.toLowerCase()) : -1, lead = 24;
-  if (at < 0) return text;
-  return [at > lead && '…', text.slice(Math.max(0, at - lead), at), h('mark', text.slice(at, at + search.length)), text.slice(at + search.length)];
-}
 
 export function valueCell(record, {hasHeaders = true, search} = {}) {
   const data = record.preview ?? record.value, reason = headersOf(record).find(([name]) => name === 'logd-dead-reason');
@@ -49,11 +43,12 @@ function timeCell({time, append_time: appended}) {
 }
 
 export const partitionColumn = (rows, pathOf) =>
-  rows.some((row) => 'partition' in row) && ['Partition', ({partition}) => link(partition, pathOf(partition)), 'number'];
+  rows.some((row) => 'partition' in row) && ['Partition', ({partition = 0}) => link(partition, pathOf(partition)), 'number'];
 
-export const recordTable = (topic, records, {hasKeys = records.some(({key}) => key), search} = {}) => table('Records', records, rowKey, [
+// With topicId, a record's link never leads to a later topic of the same name.
+export const recordTable = (topic, records, {hasKeys = records.some(({key}) => key), search, topicId} = {}) => table('Records', records, rowKey, [
   partitionColumn(records, (partition) => `topics/${partitionName(topic, partition)}`),
-  ['Offset', (r) => link(r.offset, `topics/${partitionName(topic, r.partition)}/records/${r.offset}`), 'number'],
+  ['Offset', (r) => link(r.offset, `topics/${topic}/records/${rowKey(r)}`, {topic_id: topicId}), 'number'],
   ['Time', timeCell],
   hasKeys && ['Key', (r) => keyLink(topic, r.key), 'key'],
   ['Value', (r) => valueCell(r, {search}), 'wide'],
@@ -80,8 +75,10 @@ function writerOf(topic, record) {
 export function recordDetails(topic, record) {
   const headers = headersOf(record), limit = 1000;
   const noValue = absence(record) || record.null_value && badge('null');
+  const partition = partitionName(topic, record.partition);
   return [
     facts([
+      'partition' in record && ['Partition', link(partition, `topics/${partition}`, {order: 'oldest', from: record.offset})],
       record.time && ['Time', fullTime(record.time)],
       record.append_time && ['Appended', fullTime(record.append_time)],
       writerOf(topic, record),
@@ -94,7 +91,7 @@ export function recordDetails(topic, record) {
       ]],
       noValue && ['Value', noValue],
     ]),
-    !noValue && valueViewer(record.value, `${topic}-${record.offset}`),
+    !noValue && valueViewer(record.value, `${partition}-${record.offset}`),
   ];
 }
 
@@ -119,17 +116,34 @@ function valueViewer(value, fileName) {
   return element;
 }
 
-export function recordView({topic, offset, signal}) {
-  const path = `topics/${topic}/records`, after = Number(offset) + 1;
-  const first = async (params) => (await list(path, {n: 1, ...params}, signal)).records[0];
-  const neighbours = h('div.row');
+export function recordView({topic, row, path, query, signal}) {
+  const wanted = parseRowKey(row), neighbours = h('div.row');
+  const isWanted = (record) => record?.offset === wanted.offset && (record.partition ?? 0) === (wanted.partition ?? 0);
+  const list = (params) => listRecords(topic, {topic_id: query.topic_id, ...params}, signal);
+
+  // showNeighbours does not hold up the record: an open transaction can make a list wait.
+  async function showNeighbours(topicId) {
+    const near = async (range) => (await list({...range, preview: 0}).catch(() => null))?.records.find((record) => !isWanted(record));
+    const [older, newer] = await Promise.all([near({until: row, order: 'newest', n: 1}), near({from: row, n: 2})]);
+    const urlOf = (record) => record && href(`topics/${topic}/records/${rowKey(record)}`, {topic_id: topicId});
+    patch(neighbours, linkButton('← Older', urlOf(older), 'older'), linkButton('Newer →', urlOf(newer), 'newer'),
+      linkButton('Show in list', href(`topics/${topic}`, {order: 'oldest', from: row})));
+  }
+
   const load = async () => {
-    const record = await first({from: offset, until: after, with_times: true});
-    const [older, newer] = await Promise.all([{until: offset, order: 'newest'}, {from: after}].map((range) => first({...range, preview: 1}).catch(() => null)));
-    patch(neighbours,
-      linkButton('← Older', older && href(`${path}/${older.offset}`), 'older'), linkButton('Newer →', newer && href(`${path}/${newer.offset}`), 'newer'),
-      linkButton('Show in list', href(`topics/${topic}`, {order: 'oldest', from: offset})));
-    return record ? recordDetails(topic, record) : state('No record has this offset', newer ? 'Compaction has removed it.' : 'It is not written yet, or compaction has removed it.');
+    let page;
+    try {
+      page = await list({from: row, n: 1, with_times: true});
+    } catch (error) {
+      if (error.reason !== 'TOPIC_NOT_FOUND' || !query.topic_id) throw error;
+      return state('The topic of this record was deleted', 'A new topic of the same name has other records.');
+    }
+    const {records: [record], topicId} = page;
+    // Whoever copies the address then gets this topic's record or none.
+    if (!signal.aborted) history.replaceState(null, '', href(path, {topic_id: topicId}));
+    showNeighbours(topicId);
+    if (isWanted(record)) return recordDetails(topic, record);
+    return state('No record has this offset', 'Compaction has removed it, or it is not written yet.');
   };
-  return [heading(`Record ${offset}`, topicCrumbs(topic), neighbours), live(signal, load, {once: true})];
+  return [heading(`Record ${row}`, topicCrumbs(topic), neighbours), live(signal, load, {once: true})];
 }

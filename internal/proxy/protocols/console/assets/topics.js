@@ -1,6 +1,6 @@
 // The list of topics, and the top of a topic's views.
 
-import {describeTopic, get} from './api.js';
+import {describeTopic, get, listRecords} from './api.js';
 import {h, patch} from './dom.js';
 import {count, date, exactDuration, number, relative, size} from './format.js';
 import {searchBox} from './forms.js';
@@ -33,9 +33,12 @@ const compressionOf = ({compression}) => compression && badge(compression);
 
 const partitionsOf = ({partitions}) => partitions && badge(count(partitions, 'partition'));
 
-// partitionSelect leads to the same tab of another partition. It drops the query, whose offsets belong to this one.
+// partitionSelect leads to the same tab of another partition. It keeps a search, and drops offsets, which belong to this one.
 export function partitionSelect({name, partitions}, path) {
-  const onchange = ({target}) => go(path.replace(/^topics\/[^/]+/, `topics/${target.value}`));
+  const onchange = ({target}) => {
+    const {text, key, header, follow} = Object.fromEntries(new URLSearchParams(location.hash.split('?')[1]));
+    go(path.replace(/^topics\/[^/]+/, `topics/${target.value}`), {text, key, header, follow});
+  };
   const option = (value, text) => h('option', {value, selected: value === name}, text);
   return partitions && h('select', {id: 'partition', 'aria-label': 'Partition', onchange},
     option(baseOf(name), `All ${partitions} partitions`), partitionNames(name, partitions).map((each, i) => option(each, `Partition ${i}`)));
@@ -50,7 +53,7 @@ function offsetsOf(t) {
 function openOnEnter({key, target}) {
   const name = target.value.trim();
   const open = () => go(`topics/${name}`);
-  if (key === 'Enter' && isName(name)) get(`topics/${name}`).then(open, () => {}); // the list shows that nothing matches
+  if (key === 'Enter' && isName(name)) listRecords(name, {from: 'latest'}).then(open, () => {}); // the list shows that nothing matches
 }
 
 const usageColumns = [
