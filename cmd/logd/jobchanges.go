@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"github.com/logd-io/logd/internal/clients/cli"
+	"github.com/logd-io/logd/internal/clients/jobrange"
 	"github.com/logd-io/logd/pkg/client"
 )
 

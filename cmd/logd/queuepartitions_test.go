@@ -32,12 +32,12 @@ func TestQueueCommandsCoverAllPartitions(t *testing.T) {
 	require.Regexp(t, `^{"jobs":\[{"partition":10,"offset":0,.*"more":false`, callTopicRoute(t, c, http.MethodGet, "orders/queues/q/jobs?after=1&after_partition=2"))
 
 	for _, command := range []string{
-		"job q 0", "jobs -from 1 q", "jobs -record-key k q", "cancel q 0", "cancel -record-key k q", "move -delay 1h q 0", "run q 0",
+		"job q 0", "jobs -from 1 q", "cancel q 0", "move -delay 1h q 0", "run q 0",
 		"redrive q 0", "redrive q 1", "purge -before 1 q", "rewind -to 0 q", "rewind -to -1 q", "create -from 0 other",
 	} {
 		require.Contains(t, s.exitsWith(1, "queue "+command+" -topic orders").stderr, "like orders:0", command)
 	}
-	for _, path := range []string{"cancel?offsets=0", "cancel?key=k", "purge?before=1", "rewind?to=0", "rewind?to=-1"} {
+	for _, path := range []string{"cancel?offsets=0", "purge?before=1", "rewind?to=0", "rewind?to=-1"} {
 		require.Contains(t, callTopicRoute(t, c, http.MethodPost, "orders/queues/q/"+path), "PARTITIONED", path)
 	}
 

@@ -36,7 +36,7 @@ var coversAllPartitions = strings.Fields(`Topics/ListCursors Topics/DeleteCursor
 	Topics/Receive Topics/Ack Topics/AckStream Topics/SetQueue Topics/ListQueues Topics/DeleteQueue
 	Jobs/Retry Jobs/Release Jobs/List Jobs/Find Jobs/Purge Jobs/Rewind
 
-	Keys/Get Keys/GetMany Node/FetchKey Node/FetchKeys`)
+	Keys/Get Keys/GetMany Keys/Read Keys/ReadRange Node/FetchKey Node/FetchKeys Node/FetchKeyRange`)
 
 // requestVariants has the fields that a method needs beyond the common ones, for each of its ways to work.
 var requestVariants = map[string][]string{

@@ -77,7 +77,7 @@ func readAllPartitions(t *testing.T, p person) {
 	p.confirm(func() {
 		p.click("Rewind…")
 		p.enter("Continue at", "latest")
-	}, lag, "Rewind", "in all 12 partitions", "exists in only 1 partition")
+	}, lag, "Rewind", "in all 12 partitions")
 	require.Zero(t, lag())
 	p.goTo("topics?q=clicks")
 	p.click("1 cursor")

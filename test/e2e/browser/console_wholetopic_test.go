@@ -158,6 +158,7 @@ func openALinkOfADeletedTopic(t *testing.T, p person, topic string) {
 
 	p.goTo("nodes")
 	p.call(t, "DELETE", "topics/"+topic)
+	p.call(t, "PUT", "topics/"+topic)
 	p.call(t, "POST", "topics/"+topic+"/records", `{"value":"of the new topic"}`)
 	for _, view := range []string{ofTable, ofAddressBar} {
 		p.goTo(view)
@@ -187,7 +188,7 @@ func findJobsOfAKey(t *testing.T, p person, topic string) {
 }
 
 func keepReadingThroughAGrowth(t *testing.T, p person) {
-	p.call(t, "PUT", "topics/growing?keys=newest&compaction_lag=1h")
+	p.call(t, "PUT", "topics/growing?keys=history")
 	p.call(t, "PUT", "topics/growing/queues/send")
 	p.call(t, "POST", "topics/growing/records", `{"key":"bob","value":"first"}`, `{"key":"ann","value":"before"}`)
 	p.goTo("topics/growing?follow=1")

@@ -1,7 +1,5 @@
 // Calls the public HTTP API, and holds the user's token.
 
-import {isSum} from './names.js';
-
 const tokenName = 'token ' + location.pathname; // another prefix of this host may lead to another cluster
 
 // session has the last response of /v1/health. onchange runs when the token changes, onrefused with the Problem of a 401.
@@ -129,36 +127,5 @@ export async function describeTopic(name, signal) {
   throw new Problem(404, {message: `The topic ${name} does not exist.`});
 }
 
-// offsetsOf returns the offsets of a topic with one partition. Those of several are sums, which name no records.
-export async function offsetsOf(name, signal) {
-  const topic = await get(`topics/${name}`, {}, signal);
-  if (!isSum(topic)) return topic.gap_offsets ? {...topic, gaps: (await get(`topics/${name}/locate`, {at: 'earliest'}, signal)).gaps} : topic;
-  throw new Problem(409, {message: `The topic ${name} has several partitions.`, reason: 'PARTITIONED', metadata: {topic: name, partitions: topic.partitions}});
-}
-
-// recordsBetween counts the offsets [from, to) without a topic's gaps. The topic comes from offsetsOf or a locate.
-export const recordsBetween = ({gaps = []}, from, to) =>
-  gaps.reduce((n, gap) => n - Math.max(Math.min(to, gap.next_offset) - Math.max(from, gap.first_offset), 0), Math.max(to - from, 0));
-
 // offsetIn returns the offset that a person has typed, perhaps with separators, or null.
 export const offsetIn = (text) => /^#?\d[\d, _]*$/.test(text) ? Number(text.replace(/\D/g, '')) : null;
-
-// locate returns the topic's offsets, and the offset of a point: an offset, earliest, latest, an append time or an age.
-export async function locate(name, point) {
-  const topic = await offsetsOf(name);
-  const offset = offsetIn(point) ?? Math.min(Math.max((await locateJobs(name, point)).offset, topic.lowest_offset), topic.next_offset);
-  return checkInside(topic, offset);
-}
-
-// locateJobs is locate as queues see the topic. Their pinned jobs lie below the records that others can read.
-export async function locateJobs(name, point) {
-  const found = await get(`topics/${name}/locate`, {at: offsetIn(point) ?? point});
-  return checkInside(found, found.rewind_offset ?? found.offset);
-}
-
-function checkInside(topic, offset) {
-  if (offset < topic.lowest_offset || offset > topic.next_offset) {
-    throw new Error(`Offset ${offset} is outside the topic. Choose one from ${topic.lowest_offset} to ${topic.next_offset}.`);
-  }
-  return {...topic, offset};
-}
