@@ -89,11 +89,7 @@ func (s *Service) Commit(ctx context.Context, req *logv1.CommitRequest) (*logv1.
 
 // RewindCursor puts a cursor at an offset, or in all partitions at a time.
 func (s *Service) RewindCursor(ctx context.Context, req *logv1.RewindCursorRequest) (*logv1.Cursor, error) {
-	change := dispatch.Change{Op: entry.Rewind, Time: req.Time}
-	if req.Time == nil {
-		change.Offset = new(record.Offset(req.GetOffset()))
-	}
-	c, err := s.changeConsumer(ctx, cursorOf(req), change)
+	c, err := s.rewind(ctx, cursorOf(req), &req.Offset, req.Time, req.GetOffsets())
 	if err != nil {
 		return nil, err
 	}

@@ -189,56 +189,22 @@ func (w *wholeStream) sendPage(ctx context.Context) (isAtEnd bool, _ error) {
 	return len(page) == 0, w.sendBatches(ctx, page)
 }
 
-// sendBatches sends a page, up to a value that may bring a deleted key back.
+// sendBatches sends a page.
 func (w *wholeStream) sendBatches(ctx context.Context, page []catalog.PartitionBatch) error {
-	check := w.s.Catalog.Keys.CheckRevived
-	if w.query.Backward {
-		check = w.s.Catalog.Keys.CheckRevivedBackward
-	}
+	w.stuckSince = time.Time{}
 	for i := range page {
-		var err error
-		if page[i].Frame != nil { // the reader decodes whatever may be revived
-			err = w.out.addFrame(ctx, page, i)
-		} else if refusal := check(page[i].PartitionID, &page[i].Batch); refusal != nil {
-			return w.stopBefore(ctx, page, i, refusal)
-		} else {
-			err = w.out.addBatch(ctx, page, i, page[i].First, page[i].Next())
+		add := w.out.addBatch
+		if page[i].Frame != nil {
+			add = w.out.addFrame
 		}
-		if err != nil {
+		if err := add(ctx, page, i); err != nil {
 			return err
 		}
-		w.stuckSince = time.Time{}
-	}
-	if len(page) == 0 {
-		w.stuckSince = time.Time{}
 	}
 	if len(page) == 0 && w.hasEnd() { // its bookmark begins another range, so it must come together with the end
 		return nil
 	}
 	return w.out.endPage(ctx)
-}
-
-// stopBefore ends a page at a batch that CheckRevived has refused with err, and returns that. The reader has passed the rest of
-// the page, so another takes its place, in case the check can be repeated.
-func (w *wholeStream) stopBefore(ctx context.Context, page []catalog.PartitionBatch, i int, err error) error {
-	if e, ok := errors.AsType[*catalog.RevivedKeyError](err); ok {
-		from, end := page[i].First, e.Offset
-		if w.query.Backward {
-			from, end = e.Offset+1, page[i].Next()
-		}
-		if err := w.out.addBatch(ctx, page, i, from, end); err != nil {
-			return err
-		}
-	}
-	if i == 0 {
-		w.query.Bookmark = string(w.reader.AppendBookmarkBefore(nil))
-	} else {
-		w.query.Bookmark = string(w.reader.AppendBookmarkAfter(nil, page, i-1, w.out.lastOffsetOf(&page[i-1])))
-	}
-	if err := w.out.flush(ctx); err != nil {
-		return err
-	}
-	return cmp.Or(w.newReader(), err)
 }
 
 // awaitTransaction waits until the topic changes, since an open record keeps the range from its end. It returns NOT_READ once

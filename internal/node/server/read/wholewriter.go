@@ -54,14 +54,6 @@ type wholeWriter struct {
 
 func (o *wholeWriter) isForProxy() bool { return o.call.isProxy }
 
-// lastOffsetOf returns the offset of the batch's record that is sent last.
-func (o *wholeWriter) lastOffsetOf(b *catalog.PartitionBatch) record.Offset {
-	if o.isBackward {
-		return b.First
-	}
-	return b.Next() - 1
-}
-
 // addStart precedes a page, and describes the topic.
 func (o *wholeWriter) addStart(topicID uint64, partitions int) {
 	o.bookmark = o.reader.AppendBookmarkBefore(o.bookmark[:0])
@@ -74,8 +66,8 @@ func (o *wholeWriter) addStart(topicID uint64, partitions int) {
 	}
 }
 
-// addBatch adds the records of page[i] at the offsets [from, end), in the direction of the stream.
-func (o *wholeWriter) addBatch(ctx context.Context, page []catalog.PartitionBatch, i int, from, end record.Offset) error {
+// addBatch adds the records of page[i], in the direction of the stream.
+func (o *wholeWriter) addBatch(ctx context.Context, page []catalog.PartitionBatch, i int) error {
 	b := &page[i]
 	if o.isForProxy() && isLarge(b.Batch) {
 		if refusal := largerecord.Check(largerecord.Limit(ctx), o.call.name, b.First, len(b.Records)); refusal != nil {
@@ -93,15 +85,12 @@ func (o *wholeWriter) addBatch(ctx context.Context, page []catalog.PartitionBatc
 		add = o.addCursorRecord
 	}
 	var held [][]byte // a batch can be cut only from its start
-	for offset, rest := b.First, b.Records; offset < end; offset++ {
+	for offset, rest := b.First, b.Records; offset < b.Next(); offset++ {
 		rec, after, err := record.Cut(rest)
 		if err != nil {
 			return err
 		}
 		rest = after
-		if offset < from {
-			continue
-		}
 		if o.isBackward {
 			held = append(held, rec)
 		} else if err := add(ctx, page, i, offset, rec); err != nil {
@@ -109,7 +98,7 @@ func (o *wholeWriter) addBatch(ctx context.Context, page []catalog.PartitionBatc
 		}
 	}
 	for n, rec := range slices.Backward(held) {
-		if err := o.addRecord(ctx, page, i, from+record.Offset(n), rec); err != nil {
+		if err := o.addRecord(ctx, page, i, b.First+record.Offset(n), rec); err != nil {
 			return err
 		}
 	}

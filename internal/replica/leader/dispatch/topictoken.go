@@ -78,7 +78,7 @@ func (t *term) markOfToken(c *catalog.Cursor, token record.Mark, isOutput bool) 
 		err = t.keepOutputOrder(c, &token, err)
 	}
 	if err == nil {
-		t.noteFinishing(c, &token)
+		t.noteFinishing(c, &token, isOutput)
 	}
 	return mark, err
 }

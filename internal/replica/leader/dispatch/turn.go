@@ -15,6 +15,9 @@ const (
 	turnTime = 30 * time.Second
 	// idleTurnTime is how long a reader keeps its turn after a response without records.
 	idleTurnTime = 500 * time.Millisecond
+	// leavingTurnTime is how long it keeps its turn after it has committed only what precedes its last response. A program does that
+	// when it stops, but also if it commits beside its calls.
+	leavingTurnTime = 2 * time.Second
 )
 
 // turn lets only one of the callers of Next get the records of a whole topic (D8). Its end fences nobody: slow readers then
@@ -30,6 +33,7 @@ type turn struct {
 	// come with a Commit or an append. The turn ends when the cursor has reached it.
 	start     record.Position
 	lastToken record.Mark
+	leavesAt  time.Time // see leavingTurnTime; zero: it has not committed the start
 
 	changed wait.Signal
 }
@@ -51,6 +55,9 @@ func (tn *turn) blocks(c *catalog.Cursor, reader uint32, patience time.Duration)
 	until := tn.idleUntil
 	if !tn.busySince.IsZero() {
 		until = tn.busySince.Add(patience)
+	}
+	if !tn.leavesAt.IsZero() && tn.leavesAt.Before(until) {
+		until = tn.leavesAt
 	}
 	return obstacle{until, tn.changed.Next()}, time.Now().Before(until)
 }
@@ -115,18 +122,22 @@ func (t *term) abandonTurn(name record.Consumer, reader uint32) {
 }
 
 // noteFinishing precedes the commit of a valid topic token by a Commit or an append.
-func (t *term) noteFinishing(c *catalog.Cursor, token *record.Mark) {
+func (t *term) noteFinishing(c *catalog.Cursor, token *record.Mark, isOutput bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	cur := t.cursors.byName[c.Consumer]
 	if cur == nil || cur.turn.reader != token.Whole.Reader {
 		return
 	}
-	// An earlier token leaves a busy reader with records to handle.
-	if tn := &cur.turn; token.Whole.Position > tn.start || tn.busySince.IsZero() {
+	switch tn := &cur.turn; {
+	case token.Whole.Position > tn.start || tn.busySince.IsZero():
 		tn.lastToken = *token
-		tn.changed.Fire()
+	case token.Whole.Position == tn.start && !isOutput:
+		tn.leavesAt = time.Now().Add(leavingTurnTime)
+	default: // the reader has records to handle
+		return
 	}
+	cur.turn.changed.Fire()
 }
 
 // addStandby counts a call or a stream as waiting for another reader, until it calls leave.

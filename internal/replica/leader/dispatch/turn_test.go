@@ -73,8 +73,14 @@ func TestTheEndsOfATurn(t *testing.T) {
 		"not the commit of an earlier token": {end: func(a *allReader) {
 			earlier := a.done
 			a.read()
+			a.read()
 			require.NoError(a.t, a.d.Commit(a.ctx, whole(billing), earlier))
-		}, after: 30 * time.Second, want: "orders:1@0"},
+		}, after: 30 * time.Second, want: "orders@1"},
+		"a stop with a record unhandled": {end: func(a *allReader) {
+			handled := a.done
+			a.read()
+			require.NoError(a.t, a.d.Commit(a.ctx, whole(billing), handled))
+		}, after: 2 * time.Second, want: "orders:1@0"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withTwoReaders(t, func(t *testing.T, a, b *allReader) {

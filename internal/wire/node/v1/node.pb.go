@@ -1342,11 +1342,11 @@ type FetchRequest struct {
 	WithCompressed bool `protobuf:"varint,14,opt,name=with_compressed,json=withCompressed,proto3" json:"with_compressed,omitempty"`
 	// With a cursor: the node must have applied the entry with this index, or returns BEHIND.
 	MinIndex uint64 `protobuf:"varint,15,opt,name=min_index,json=minIndex,proto3" json:"min_index,omitempty"`
-	// With whole_request: the caller's streams take turns at its memory. The node ends the stream once
-	// the fields responses of its messages have this many bytes. 0: no limit.
+	// With whole_request: the caller's streams take turns at its memory. The node ends the stream with OK
+	// once it has sent this many bytes of records. 0: no limit.
 	TurnBytes uint32 `protobuf:"varint,20,opt,name=turn_bytes,json=turnBytes,proto3" json:"turn_bytes,omitempty"`
 	// With whole_request: the caller has reserved no memory, and only follows the topic's end. The node
-	// returns RESOURCE_EXHAUSTED rather than send more bytes than this on its way there. 0: no limit.
+	// ends the stream with OK rather than send more bytes of records on its way there. 0: no limit.
 	UnreservedBytes uint32 `protobuf:"varint,21,opt,name=unreserved_bytes,json=unreservedBytes,proto3" json:"unreserved_bytes,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache

@@ -475,6 +475,8 @@ type TopicRange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Continue after the response that had this bookmark. It replaces from, offset and clean_offset.
 	// Repeat newest_first. If until is set, the range keeps the end that its first request got.
+	// It may also name a record, like 2:120 for offset 120 of partition 2. The range then begins with
+	// that record, or with newest_first just before it.
 	Bookmark string `protobuf:"bytes,1,opt,name=bookmark,proto3" json:"bookmark,omitempty"`
 	// The older end of the range, in either order.
 	From *TopicPoint `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"`

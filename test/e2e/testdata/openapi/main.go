@@ -90,7 +90,7 @@ func call(c *ClientWithResponses) {
 	split := &AppendRecordsParams{Split: new(AppendRecordsParamsSplit("array")), KeyField: new("id")}
 	equal(*must(c.AppendRecordsWithBodyWithResponse(ctx, topic, split, raw, strings.NewReader(`[{"id":1},{"id":2}]`))).JSON200.Count, 2)
 	equal(must(c.SetTopicWithResponse(ctx, topic, &SetTopicParams{RetainAge: new("1d")})).JSON200.RetainSeconds, 86_400)
-	equal(must(c.TrimTopicWithResponse(ctx, topic, &TrimTopicParams{Before: 2})).JSON200.LowestOffset, 2)
+	equal(must(c.TrimTopicWithResponse(ctx, topic, &TrimTopicParams{Before: new(int64(2))})).JSON200.LowestOffset, 2)
 	must(c.EraseRecordsWithResponse(ctx, topic, &EraseRecordsParams{Offsets: new("2-3")}))
 	must(c.GetErasureWithResponse(ctx, must(c.EraseDeletedWithResponse(ctx)).JSON200.ErasureId))
 	must(c.DeleteTopicWithResponse(ctx, topic, &DeleteTopicParams{TopicId: &id}))
