@@ -293,6 +293,7 @@ func (sub *subject) kafkaRecord() *kgo.Record {
 }
 
 // fillOtherPartitions gives the other partitions the same offsets, so that a reader which confuses them gets a wrong value.
+// Partition 0 comes last, so that none of its offsets looks like one from before a growth.
 func (s *site) fillOtherPartitions(sub *subject) {
 	var parts []*logv1.TopicRecords
 	for partition := range sub.partitions {
@@ -303,7 +304,7 @@ func (s *site) fillOtherPartitions(sub *subject) {
 		for range endOffset {
 			part.Records = append(part.Records, &logv1.Record{Value: []byte(otherValue)})
 		}
-		parts = append(parts, part)
+		parts = append([]*logv1.TopicRecords{part}, parts...)
 	}
 	if parts != nil {
 		_, err := s.proxy.ProduceBatch(s.ctx, "others of "+sub.topic, parts...)

@@ -38,7 +38,7 @@ const (
 
 func routes() []route {
 	const topic, cursor, queue = topicPath, cursorPath, queuePath
-	const get, history = "topic_id linearizable values", "from until order n with_deleted topic_id linearizable values preview with_times"
+	const get, history = "topic_id linearizable values", "from until order n page with_deleted topic_id linearizable values preview with_times"
 	const settings = "retain_age retain_size keep_unfinished keys tombstone_age append_only partitions compaction_lag compression"
 	const queueSettings = "lease max_attempts max_in_flight by_key paused backoff max_backoff max_blocked dead_age rate_limit rate_period cron cron_zone " +
 		"unique skip_overlap rate_burst"
