@@ -90,7 +90,7 @@ func (m *simModel) grow(first *simTopic, to record.TopicConfig) (hasGrown bool) 
 	before := len(w.partitions)
 	added := to.PartitionCount() - before
 	splitsHistory := first.config.Keys == record.KeysHistory || to.Keys == record.KeysHistory
-	if added < 0 || splitsHistory || m.admitTopics(uint32(added), first.creator) != machine.Accepted {
+	if added < 0 || splitsHistory && m.format < entry.Format6 || m.admitTopics(uint32(added), first.creator) != machine.Accepted {
 		return false
 	}
 	var cursors []*simConsumer
@@ -169,7 +169,7 @@ func (m *simModel) takesCount(name string, count int) bool {
 		return false
 	}
 	actual := len(t.whole.partitions)
-	return count == actual || count < actual && t.config.Keys != record.KeysHistory
+	return count == actual || count < actual && (m.format >= entry.Format6 || t.config.Keys != record.KeysHistory)
 }
 
 // piecesOf returns what a part appends to each partition, by partition. A part that the leader has not divided is its own

@@ -258,7 +258,7 @@ func (p *simWriter) changeTopic(ctx context.Context, n *simNode, name string) {
 		config.RetainAge = 0
 		config.RetainSize = 0
 		_ = n.r.CreateTopic(ctx, name, config, 0)
-	case k < 3 && count < simMaxPartitions && whole.Config.Keys != record.KeysHistory:
+	case k < 3 && count < simMaxPartitions:
 		p.growUnderLoad(ctx, n, name, count+1)
 	case k < 2 && count > 1:
 		if n.r.DeleteTopic(ctx, name, 0) == nil {

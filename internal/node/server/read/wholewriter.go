@@ -39,8 +39,9 @@ type wholeWriter struct {
 	reader     pageReader
 	isBackward bool
 
-	cursor *catalog.CursorReader // the same reader, if it is one. Clients then get done tokens in place of bookmarks
-	done   []byte                // the encoded token of the record that is being added
+	cursor     *catalog.CursorReader // the same reader, if it is one. Clients then get done tokens in place of bookmarks
+	done       []byte                // the encoded token of the record that is being added
+	hasSeveral bool                  // the topic has several partitions
 
 	gathered burst.Builder
 	// The last record that was added is at offset in page[batch]. page is nil if the reader's page has none yet.
@@ -56,6 +57,7 @@ func (o *wholeWriter) isForProxy() bool { return o.call.isProxy }
 
 // addStart precedes a page, and describes the topic.
 func (o *wholeWriter) addStart(topicID uint64, partitions int) {
+	o.hasSeveral = partitions > 1
 	o.bookmark = o.reader.AppendBookmarkBefore(o.bookmark[:0])
 	if o.withStart {
 		o.gathered.Add(maxOwnFields, func(to []byte) []byte {
@@ -155,7 +157,9 @@ func (o *wholeWriter) addFrame(ctx context.Context, page []catalog.PartitionBatc
 
 // appendOwnFields completes the response of the last record.
 func (o *wholeWriter) appendOwnFields(to []byte) []byte {
-	to = appendNumber(to, responsePartition, uint64(o.page[o.batch].Partition))
+	if o.cursor == nil || o.hasSeveral {
+		to = appendNumber(to, responsePartition, uint64(o.page[o.batch].Partition))
+	}
 	if o.cursor != nil {
 		return to
 	}

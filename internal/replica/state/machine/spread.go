@@ -36,7 +36,10 @@ func (s *topics) takesSpread(t *Topic, count int) bool {
 	if count >= t.Config.PartitionCount() {
 		return count == t.Config.PartitionCount()
 	}
-	// These topics rely on each key having one partition.
+	if s.Format >= entry.Format6 {
+		return true
+	}
+	// Before format 6, these topics rely on each key having one partition.
 	isByKey := func(queue record.Consumer) bool { return s.consumers.Get(queue).ByKey }
 	return t.Config.Keys != record.KeysHistory && !slices.ContainsFunc(s.queues.of(t.Name), isByKey)
 }
