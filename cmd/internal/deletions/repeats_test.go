@@ -197,6 +197,7 @@ func (w *world) finishBatch(t *topic, name string, first, end uint64) {
 		if err != nil {
 			return err
 		}
+		token.Whole = record.Whole{} // as for a partition's name
 		token.Offset = record.Offset(end)
 		token.Span = end - first
 		_, err = cl.ProduceDone(ctx, "", token.Token(), cl.Topic(t.shown).Part(output))

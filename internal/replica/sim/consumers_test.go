@@ -209,7 +209,7 @@ func (c *simClient) handle(done record.Mark) bool {
 // the token as a mark of its own partition.
 func (c *simClient) output(ctx context.Context, n *simNode, token, done record.Mark) {
 	c.o.mu.Lock()
-	text := fmt.Sprintf("output %x/%d", c.o.inputOf(done).epoch, done.Offset)
+	text := fmt.Sprintf("output %x/%s/%d", c.o.inputOf(done).epoch, done.Topic, done.Offset)
 	c.o.mu.Unlock()
 	b := replica.Batch{Count: 2, Timestamp: time.Now().UnixNano(), Parts: []record.Part{
 		{Topic: record.DefaultTopic, Count: 1, Records: framed(text), Done: new(token)},

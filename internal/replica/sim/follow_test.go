@@ -125,7 +125,8 @@ func (f *simFollower) readPage(r *simReader, maxBytes int) (step followerStep) {
 }
 
 func isFinal(err error) bool {
-	return errors.Is(err, catalog.ErrRecordsMissed) || errors.Is(err, catalog.ErrTombstonesMissed) || errors.Is(err, catalog.ErrNotFound)
+	return errors.As(err, new(*catalog.RevivedKeyError)) ||
+		errors.Is(err, catalog.ErrRecordsMissed) || errors.Is(err, catalog.ErrTombstonesMissed) || errors.Is(err, catalog.ErrNotFound)
 }
 
 // moveTo continues on another node, or on a restarted one.
@@ -216,6 +217,7 @@ func (f *simFollower) checkSkipped(r *simReader, from, to record.Position) {
 		case !f.reads(at.topic):
 		case rec.hiddenBy.isBy(f.firstAt): // a reader begins with what the topic retains
 		case f.query.Backward && (rec.hiddenBy != 0 || at.topic.mayLack(offset)):
+		case f.query.Partition == catalog.AllPartitions && at.topic.hasLostSuccessor(offset):
 		case !at.topic.mayLack(offset):
 			r.fail(ruleFollows, "%+v goes from position %d to %d, and skips offset %d of %s: %+v", f.query, from, to, offset, at.topic.name, *rec)
 		case rec.isTombstone && f.hasValueDeletedBy(at.topic, offset):
@@ -237,6 +239,9 @@ func (f *simFollower) checkStop(r *simReader, err error) {
 	r.counts.StoppedFollowers++
 	isOtherTopic := r.want.deleted != nil || f.whole != nil && f.whole != r.want.whole
 	if isOtherTopic || r.since == 0 || f.whole == nil {
+		return
+	}
+	if errors.As(err, new(*catalog.RevivedKeyError)) && f.query.Partition == catalog.AllPartitions && f.whole.hasLostRecords() {
 		return
 	}
 	hasMissed := func(rec simRecord) bool {
@@ -274,7 +279,7 @@ func (w *world) readsWhole(n *simNode, name string, isBackward bool) bool {
 	if r == nil {
 		return true // readAllTopics has checked that the node has all topics
 	}
-	q := catalog.Query{Topic: name, Partition: catalog.AllPartitions, Backward: isBackward}
+	q := catalog.Query{Topic: name, Partition: catalog.AllPartitions, Backward: isBackward, WithReplaced: true}
 	if isBackward {
 		q.Position = r.t.Position
 	}

@@ -54,6 +54,17 @@ func (t *simTopic) hidesValue(r *simRecord) bool {
 
 func keyOf(text string) string { return string(record.KeyField([]byte(text))) }
 
+// hasLostSuccessor reports whether a cut has taken a later record of a value's key from another partition. Readers of the whole
+// topic may then leave the value out (K5).
+func (t *simTopic) hasLostSuccessor(offset record.Offset) bool {
+	value := &t.records[offset]
+	return !value.isTombstone && slices.ContainsFunc(t.whole.partitions, func(other *simTopic) bool {
+		return other != t && slices.ContainsFunc(other.byKey[keyOf(value.text)], func(at record.Offset) bool {
+			return other.records[at].position > value.position && other.records[at].hiddenBy != 0
+		})
+	})
+}
+
 // addPartitions gives a topic count partitions.
 func (m *simModel) addPartitions(w *simWhole, name string, count int, config record.TopicConfig, creator uint64) {
 	for len(w.partitions) < count {

@@ -47,7 +47,7 @@ func (o *oracle) inputOf(token record.Mark) simInput {
 // isGone reports whether the consumer can no longer get the record; mu is held.
 func (o *oracle) isGone(in simInput) bool {
 	r := in.topic.records[in.offset]
-	if in.topic.mayLack(in.offset) || r.isTombstone && in.name.Queue {
+	if in.topic.mayLack(in.offset) || r.isTombstone && in.name.Queue || !in.name.Queue && in.topic.hasLostSuccessor(in.offset) {
 		return true
 	}
 	return r.deletedBy != 0 || r.erasedBy != 0 && in.name.Queue || r.hiddenBy != 0 && !in.name.Queue

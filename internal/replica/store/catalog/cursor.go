@@ -235,9 +235,9 @@ func (rs *Records) offsetAfter(p *CursorPartition, token *record.Mark) (record.O
 	if err != nil || rs.c.View().Lowest > position {
 		return known, err
 	}
-	// It jumps holes too. One that reaches from the horizon to the offset may have had a tombstone after the position (K2).
-	if keys := rs.c.KeysOf(p.ID); keys.HasPassed(known, p.Clean()) && keys.Horizon <= offset {
-		if isHole, err := rs.isHole(topic, keys.Horizon-1, offset); err != nil || isHole {
+	// It jumps holes too. One that begins below the horizon and ends at the offset may have had a tombstone after the position (K2).
+	if keys := rs.c.KeysOf(p.ID); offset > known && keys.HasPassed(known, p.Clean()) {
+		if isHole, err := rs.isHole(topic, min(keys.Horizon, offset)-1, offset); err != nil || isHole {
 			return known, err
 		}
 	}
