@@ -84,7 +84,8 @@ func TestReadingAllPartitions(t *testing.T) {
 		require.Contains(t, lines, `{"partition":2,"offset":1,`)
 		s.pipe(0, lines, "produce -topic copy -input json")
 		require.Equal(t, "a\nb\nc\nd\ne\n", s.ok("consume -topic copy"))
-		for _, command := range []string{"consume -from 1", "consume -f -until 1", "consume -linearizable -from 0", "cursor rewind -to 1 c", "cursor rewind -to -1 c"} {
+		require.Equal(t, "b\nc\nd\ne\n", s.ok("consume -topic t -from 1"))
+		for _, command := range []string{"consume -f -until 1", "consume -linearizable -from 0", "cursor rewind -to 1 c", "cursor rewind -to -1 c"} {
 			require.Contains(t, s.exitsWith(1, command+" -topic t").stderr, "like t:0", command)
 		}
 	})
@@ -125,7 +126,7 @@ func TestReadingAllPartitions(t *testing.T) {
 		s.ok("produce -topic jobs:1 f")
 		giveUpJobs(t, conn.Topic("jobs:1").Queue("q"), 1)
 		require.Equal(t, "d\ne\nf\n", tail.waitExit(0))
-		got, err := conn.Topic("jobs.dead").Cursor("c").Next(t.Context(), idle.GetDone(), 0)
+		got, err := conn.Topic("jobs.dead").Cursor("c").Next(t.Context(), idle.GetDone(), time.Minute) // the stream of the command may still have the cursor
 		require.NoError(t, err)
 		require.Equal(t, "f", string(got.GetRecord().GetValue()))
 	})

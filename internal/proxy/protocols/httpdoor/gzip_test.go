@@ -41,7 +41,10 @@ func testGzipResponses(w fixture) {
 	const topic = "/v1/topics/gzipped"
 	s := w.start()
 	s.post(topic+"/records", strings.Repeat("text ", 2000)).expect(200)
-	for path, method := range map[string]string{"/records": "GET", "/records/0": "GET", "/records?time_from=1y": "GET", "/cursors/c/next": "POST"} {
+	// Without a token, each response would have that of a new reader.
+	s.post(topic+"/records", strings.Repeat("more ", 2000)).expect(200)
+	next := "/cursors/c/next?done=" + s.post(topic+"/cursors/c/next", "").field("done")
+	for path, method := range map[string]string{"/records": "GET", "/records/0": "GET", "/records?time_from=1y": "GET", next: "POST"} {
 		want := s.do(method, topic+path, "").expect(200).body
 		for accepted, isGzipped := range map[string]bool{
 			"gzip": true, "br, GZIP ; q=0.1": true, "*": true, "gzip;q=0, *": false, "gzip;q=0.5, identity": false, "br": false, "gzip;q=x": false,
@@ -58,5 +61,5 @@ func testGzipResponses(w fixture) {
 		}
 	}
 	s.get(topic+"/records?from=0&n=1", asEvents, "Accept-Encoding: gzip").expect(200, "text text")
-	require.Contains(w, readAll(w.T, s.sendRaw("GET "+topic+"/records HTTP/1.0\r\nAccept-Encoding: gzip\r\n\r\n")), "Content-Length: 10")
+	require.Contains(w, readAll(w.T, s.sendRaw("GET "+topic+"/records HTTP/1.0\r\nAccept-Encoding: gzip\r\n\r\n")), "Content-Length: 20")
 }

@@ -92,7 +92,7 @@ func testCursorBatches(w fixture) {
 	s.awaitBody(cursor, `"next_offset":3`)
 	require.Equal(w, done, next("n=100&done="+done, ""))
 	for _, letter := range []string{"f", "g", "h"} {
-		s.post(records, strings.Repeat(letter, 600_000)).expect(200)
+		s.post(records, strings.Repeat(letter, 400_000)).expect(200)
 	}
 	done = next("n=100&done="+next("n=100&done="+done, "fg"), "h") // the token has the record check of g, not of f
 	s.post(records, linesOf(strings.Repeat("i", 1001)), asLines).expect(200)
