@@ -18,7 +18,6 @@ import (
 	"github.com/logd-io/logd/internal/base/wait"
 	"github.com/logd-io/logd/internal/testutil"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
-	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"
 )
 
@@ -201,12 +200,12 @@ func TestAQueueTakesTimesWithAndWithoutPartitions(t *testing.T) {
 		require.Equal(t, partitions, purged)
 	}
 	jobs := logv1.NewJobsClient(c.log.Conn())
-	for _, topic := range []string{"orders:1", "default"} {
-		_, err := jobs.Purge(ctx, &logv1.PurgeQueueRequest{Topic: topic, Queue: "all", Time: new(int64)})
-		require.Equal(t, apierr.ReasonInvalid, apierr.ReasonOf(err))
-		_, err = jobs.Rewind(ctx, &logv1.RewindQueueRequest{Topic: topic, Queue: "all", Time: new(int64)})
-		require.Equal(t, apierr.ReasonInvalid, apierr.ReasonOf(err))
-	}
+	state, err := jobs.Rewind(ctx, &logv1.RewindQueueRequest{Topic: "orders:1", Queue: "all", Time: new(int64)})
+	require.NoError(t, err)
+	require.EqualValues(t, 3, state.Lag)
+	purged, err := jobs.Purge(ctx, &logv1.PurgeQueueRequest{Topic: "orders:1", Queue: "all", Time: new(between.UnixNano())})
+	require.NoError(t, err)
+	require.EqualValues(t, 1, purged.Count)
 }
 
 // BenchmarkJobsAmongIdlePartitions measures an ack with its next job. Only partition 0 has records.

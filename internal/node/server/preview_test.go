@@ -51,7 +51,7 @@ func TestAPreviewCountsWhatAnAgeDeletes(t *testing.T) {
 		"no size":            {sized, &change{RetainBytes: new(uint64(0))}, &want{RetainSeconds: 25 * hour, ClusterBytes: 99}},
 		"keys instead":       {aged, &change{RetainSeconds: hours(0), Keys: new(logv1.KeyMode_KEY_MODE_HISTORY)}, &want{}},
 		"jobs are kept":      {keeping, &change{RetainSeconds: hours(9)}, &want{RetainSeconds: 9 * hour, Records: 3, AtMost: true}},
-		"no longer kept":     {keeping, &change{KeepUnfinished: new(false)}, &want{RetainSeconds: 15 * hour, ScheduledJobs: 3}},
+		"no longer kept":     {keeping, &change{KeepUnfinished: new(false)}, &want{RetainSeconds: 15 * hour, ScheduledJobs: 3, RetainBytes: 1 << 20}},
 	} {
 		require.NoError(t, r.real.UpdateTopic(r.ctx, "orders", tc.from, record.AllTopicFields))
 		got := preview(tc.change).ok(t).Preview
