@@ -12,6 +12,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/largetest"
+	"github.com/logd-io/logd/internal/wire/protocol"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
@@ -136,7 +137,28 @@ func (s *site) unread() (all []string) {
 	}
 }
 
-// R1, R13: the standby gets no snapshot after the cursor has begun to read.
+// sitesWithOrders returns a source with seven records in three partitions, and a target that has caught up.
+func sitesWithOrders(t *testing.T) (a, b *site) {
+	_, a, b = twoSites(t)
+	a.produce("orders", 1)
+	a.grow("orders", 3)
+	a.scatter(1, 2, 1, 0, 2, 1)
+	a.produce("out", 1)
+	mirrorOnce(a, b)
+	return a, b
+}
+
+// promoteWithoutSnapshot copies the source's new records, and loses the source before their snapshot.
+func promoteWithoutSnapshot(source *site, mirror *Mirror) {
+	m := &stepper{Mirror: mirror, from: source}
+	defer m.crash()
+	require.NoError(source.t, m.survey())
+	m.session.awaited = nil
+	require.NoError(source.t, m.copy(100))
+	require.NoError(source.t, m.target.require(source.t.Context(), entry.MirrorChange{Op: entry.Promote, Peer: m.source.id, Patterns: []string{"*"}}))
+}
+
+// R1, R13
 func TestAnOutputFinishesItsInputsInAllPartitionsOfACopy(t *testing.T) {
 	for name, c := range map[string]struct {
 		read     func(a *site)
@@ -163,23 +185,28 @@ func TestAnOutputFinishesItsInputsInAllPartitionsOfACopy(t *testing.T) {
 		}, 2},
 	} {
 		t.Run(name, func(t *testing.T) {
-			ctx, a, b := twoSites(t)
-			a.produce("orders", 1)
-			a.grow("orders", 3)
-			a.scatter(1, 2, 1, 0, 2, 1)
-			a.produce("out", 1)
-			mirrorOnce(a, b)
+			a, b := sitesWithOrders(t)
 			c.read(a)
-			m := &stepper{Mirror: newMirror(a, b), from: a}
-			defer m.crash()
-			require.NoError(t, m.survey())
-			m.session.awaited = nil
-			require.NoError(t, m.copy(100))
-			require.NoError(t, m.target.require(ctx, entry.MirrorChange{Op: entry.Promote, Peer: m.source.id, Patterns: []string{"*"}}))
+			promoteWithoutSnapshot(a, newMirror(a, b))
 			require.NoError(t, checkEqual(a, b, "out"))
 			require.Equal(t, a.order("orders")[c.finished:], b.unread())
+			if name != "after a rewind" {
+				require.Empty(t, mayRepeat(a, b))
+			}
 		})
 	}
+}
+
+// R4
+func TestATargetInFormat5AdmitsThatItHasMissedATopicToken(t *testing.T) {
+	a, b := sitesWithOrders(t)
+	a.output(a.next("", 5))
+	m := newMirror(a, b)
+	seeInFormat(&m.target, protocol.Oldest)
+	promoteWithoutSnapshot(a, m)
+	require.NoError(t, checkEqual(a, b, "out"))
+	require.Equal(t, []Consumer{everyConsumer}, mayRepeat(a, b))
+	require.Equal(t, a.order("orders"), b.unread())
 }
 
 // R13. The mirrors of these tests take one cursor with a long name for a full entry.
