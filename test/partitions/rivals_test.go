@@ -40,12 +40,12 @@ type rivalry struct {
 	tw     *twin
 	cursor string
 
-	mu        sync.Mutex
-	handled   []write         // guarded by mu, like the rest
-	elections map[write]int64 // the value of world.elections when each record was last handled
-	last      *rival          // who has handled the last record
-	failure   error
-	changed   wait.Signal
+	mu      sync.Mutex
+	handled []write          // guarded by mu, like the rest
+	terms   map[write]uint64 // in which the call began that has last delivered each record
+	last    *rival           // who has handled the last record
+	failure error
+	changed wait.Signal
 }
 
 // rival is one of the two readers.
@@ -55,7 +55,7 @@ type rival struct {
 }
 
 func (w *world) startRivalry(tw *twin, cursor string) *rivalry {
-	r := &rivalry{w: w, tw: tw, cursor: cursor, elections: map[write]int64{}}
+	r := &rivalry{w: w, tw: tw, cursor: cursor, terms: map[write]uint64{}}
 	for _, read := range rivalries[cursor] {
 		reader := &rival{r, logv1.NewTopicsClient(w.client.Conn())}
 		stop := testutil.Start(w.ctx, func(ctx context.Context) error {
@@ -105,20 +105,30 @@ func (r *rival) run(ctx context.Context, read shift) error {
 	return nil
 }
 
-// handle notes the records of a response, and returns them. Only an election may repeat one.
-func (r *rival) handle(resp *logv1.ConsumeResponse) []write {
+// term returns the term of the leader, or 0 without one. A busy machine also has elections that no step has asked for.
+func (w *world) term() (term uint64) {
+	for _, n := range w.cluster.Nodes() {
+		if a := n.Agent(); a != nil && a.View().IsLeader {
+			term = max(term, a.View().Term)
+		}
+	}
+	return term
+}
+
+// handle notes the records of a response to a call that began in that term, and returns them. Only an election may repeat one.
+func (r *rival) handle(resp *logv1.ConsumeResponse, term uint64) []write {
 	writes := writesOf(resp)
+	now := r.w.term()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	now := r.w.elections.Load()
 	for _, got := range writes {
-		then, isRepeat := r.elections[got]
+		then, isRepeat := r.terms[got]
 		if !isRepeat {
 			r.handled = append(r.handled, got)
-		} else if then == now && now%2 == 0 {
-			r.failure = errors.Join(r.failure, fmt.Errorf("%v came twice, without an election", got))
+		} else if then == now && now != 0 {
+			r.failure = errors.Join(r.failure, fmt.Errorf("%v came twice in term %d", got, now))
 		}
-		r.elections[got] = now
+		r.terms[got] = term
 		r.last = r
 	}
 	r.changed.Fire()
@@ -135,11 +145,12 @@ func polling(maxRecords uint32) shift {
 	return func(ctx context.Context, r *rival) error {
 		req := &logv1.TopicConsumeRequest{Topic: r.tw.jobTopic(), Cursor: r.cursor, WaitMs: 5000, MaxRecords: maxRecords}
 		for count := 0; count < shiftRecords; {
+			term := r.w.term()
 			resp, err := r.topics.Consume(ctx, req)
 			if err != nil {
 				return err
 			}
-			writes := r.handle(resp)
+			writes := r.handle(resp, term)
 			if len(writes) > int(max(maxRecords, 1)) {
 				return fmt.Errorf("max_records is %d, and the response has %v", maxRecords, writes)
 			}
@@ -182,12 +193,13 @@ func streaming(withBatches bool) shift {
 	return func(ctx context.Context, r *rival) error {
 		ctx, hangUp := context.WithCancel(ctx)
 		defer hangUp()
+		term := r.w.term()
 		stream, err := r.topics.ConsumeStream(ctx, &logv1.TopicConsumeRequest{Topic: r.tw.jobTopic(), Cursor: r.cursor, WithBatches: withBatches})
 		if err != nil {
 			return err
 		}
 		var resp *logv1.ConsumeResponse
-		for count := 0; count < shiftRecords; count += len(r.handle(resp)) {
+		for count := 0; count < shiftRecords; count += len(r.handle(resp, term)) {
 			resp, err = stream.Recv()
 			if err != nil {
 				return err

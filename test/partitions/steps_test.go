@@ -237,8 +237,6 @@ func (w *world) elect() {
 	leader, err := w.cluster.WaitLeader(ctx)
 	require.NoError(w.t, err)
 	w.logf("restart the leader %s", leader.Name)
-	w.elections.Add(1)
-	defer w.elections.Add(1)
 	leader.Stop()
 	require.NoError(w.t, leader.Revive())
 	require.Eventually(w.t, func() bool { return leader.Agent().View().Ready }, patience, 5*time.Millisecond)

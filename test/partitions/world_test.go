@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -57,8 +56,6 @@ type world struct {
 	http    *http.Client
 	kafka   *kgo.Client
 	standby *standby
-	// elections rises at the beginning and at the end of each, so it is odd during one.
-	elections atomic.Int64
 
 	model     *model
 	twins     []*twin
