@@ -14,6 +14,7 @@ export const partitionName = (name, partition) => partition === undefined ? name
 export const partitionNames = (name, count) => Array.from({length: count}, (_, i) => partitionName(name, i));
 
 // rowKey identifies a record or a job in a list, which may cover several partitions.
+/** @param {{partition?: number, offset: number}} row */
 export const rowKey = ({partition, offset}) => partition === undefined ? offset : `${partition}:${offset}`;
 
 export function parseRowKey(key) {
