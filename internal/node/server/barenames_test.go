@@ -102,6 +102,9 @@ func TestEveryCallTakesAPartitionAndRefusesItsBareName(t *testing.T) {
 			require.NoError(t, r.real.CreateTopic(r.ctx, base, record.TopicConfig{Partitions: 2, Keys: record.KeysHistory}, 0))
 			for _, name := range []string{base + ":1", base + ":0"} {
 				fields := r.usePartition(name).Replace(variant + `"with_holes":true,"queue":"q","name":"q","receipts":["RECEIPT"],"offsets":[0],"key":"aw==","keys":["aw=="],`)
+				if slices.Contains([]string{"Topics/TrimTopic", "Topics/RewindCursor", "Jobs/Purge", "Jobs/Rewind"}, short) { // their offsets cover all partitions
+					fields = strings.Replace(fields, `"offsets":[0],`, "", 1)
+				}
 				if short == "Topics/Erase" { // its key excludes the variant's field
 					fields = variant
 				}
