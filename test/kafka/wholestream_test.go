@@ -117,7 +117,7 @@ func TestANaiveStreamGoesOnWhenItsTopicGrows(t *testing.T) {
 	streams = append(streams, &plainStream{ServerStreamingClient: log, t: t}, openPlainStream(t, node, &logv1.TopicConsumeRequest{Topic: "orders"}))
 	for i, s := range streams {
 		require.Equal(t, want, s.take(len(want)), "stream %d", i)
-		require.Empty(t, s.last.GetBookmark())
+		require.NotEmpty(t, s.last.GetBookmark())
 	}
 	_, err = c.log.Topic("orders").Delete(t.Context())
 	require.NoError(t, err)

@@ -26,7 +26,7 @@ func TestBlocksWithPartitionsOrACompactionLag(t *testing.T) {
 		"growth":                      {&settings{}, whole, whole, ""},
 		"growth without a majority":   {&settings{}, settings{}, settings{CompactionLag: time.Hour}, "no majority"},
 		"a larger topic":              {&settings{Partitions: 5}, whole, settings{Partitions: 5, CompactionLag: time.Hour}, ""},
-		"a refused growth":            {&settings{AppendOnly: true}, whole, settings{AppendOnly: true, CompactionLag: time.Hour}, "orders"},
+		"a refused growth":            {&settings{AppendOnly: true}, whole, settings{AppendOnly: true, CompactionLag: time.Hour}, "append-only"},
 		"a shorter lag":               {&longer, whole, whole, ""},
 		"a shorter lag on one node":   {&longer, longer, longer, ""},
 	} {
