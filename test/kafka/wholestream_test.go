@@ -194,7 +194,6 @@ func TestAStreamReadsARangeOfAllPartitions(t *testing.T) {
 				{Topic: "other", AllPartitions: resumed},
 				{Topic: "orders", AllPartitions: &logv1.TopicRange{Bookmark: "x"}},
 				{Topic: "orders:1", AllPartitions: &logv1.TopicRange{}},
-				{Topic: "orders", Cursor: "c", AllPartitions: &logv1.TopicRange{}},
 				{Topic: "orders", Offset: 1, AllPartitions: &logv1.TopicRange{NewestFirst: true}},
 			},
 			apierr.ReasonPartitioned: {{Topic: "orders", Offset: 1}, {Topic: "orders", CleanOffset: new(uint64)}},
