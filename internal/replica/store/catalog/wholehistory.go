@@ -390,77 +390,83 @@ func (h *historyRead) scan(c *Catalog, partitions []Topic) error {
 	for i := range partitions {
 		h.page.cover(&partitions[i])
 	}
-	rangeEnd, err := c.Records.rangeEndOfAll(partitions)
-	if err != nil {
-		return err
-	}
-	stable := StablePosition(partitions)
-	if stable < min(h.span.until, rangeEnd, h.AwaitsBefore) {
-		return openAt(partitions, stable)
-	}
-	end := min(h.span.until, stable, h.page.Topic.PositionAfter)
-	q := Query{Topic: partitions[0].Name, Partition: AllPartitions, TopicID: partitions[0].ID, Position: h.span.from, Patience: h.Patience}
+	s := historyScan{historyRead: h, end: min(h.span.until, h.page.Topic.PositionAfter)}
+	start := h.span.from
 	if h.NewestFirst {
-		q.Backward, q.Position = true, end
+		start = s.end
 	}
-	reader, err := c.Records.NewReader(q)
-	if err != nil {
-		return err
+	m := newMerge(c, h.NewestFirst)
+	for i := range partitions {
+		m.addAtPosition(partitions[i].WithOpen(), start) // as in the index, a committed record counts also behind an open one
 	}
-	err = h.scanUntil(reader, end)
+	search := keyScan{c: c, until: time.Now().Add(keyScanTime)}
+	isUnfinished, err := search.search(m, s.take)
+	h.page.Scanned = search.Scanned
 	switch {
-	case c.KeysOf(q.TopicID).Since > 0: // the topic has just got keys, so it may have tombstones
+	case c.KeysOf(partitions[0].ID).Since > 0: // the topic has just got keys, so it may have tombstones
 		return ErrNotIndexed
-	case errors.Is(err, ErrRecordsMissed): // retention has overtaken the scan, and the next one begins behind it
+	case isOutOfRange(err): // retention has overtaken the scan, and the next one begins behind it
 		return ErrRestoring
-	case pack.IsPending(err) && h.page.Scanned > 0:
+	case err != nil, h.page.More:
+		return err
+	case s.open != nil:
+		if s.end < h.AwaitsBefore && (s.hidesCommitted || isUnfinished || h.WithDeleted) {
+			return s.open
+		}
+	case isUnfinished:
 		h.page.More = true
+		h.span = h.span.past(&record.Batch{Position: m.positionAt(m.frontier())}, h.NewestFirst)
 		return nil
 	}
-	return err
+	h.finish(s.end)
+	return nil
 }
 
-// scanUntil reads until the page is full, the scan's limits are reached, or the range has no record left before end.
-func (h *historyRead) scanUntil(reader *Reader, end record.Position) error {
-	deadline := time.Now().Add(keyScanTime)
-	var memory []byte
-	size := 0
-	for !h.page.More {
-		memory = memory[:0]
-		batches, err := reader.Read(maxStepBytes, growing(&memory))
-		if err != nil {
-			return err
-		}
-		for _, b := range batches {
-			found := slices.Collect(recordsWithKey(&b.Batch, h.Key))
-			if h.NewestFirst {
-				slices.Reverse(found)
-			}
-			for _, one := range found {
-				if one.Position < h.span.from || one.Position >= end {
-					continue
-				}
-				h.page.Records = append(h.page.Records, one)
-				h.page.Partitions = append(h.page.Partitions, KeyPartition{b.Partition, b.PartitionID})
-				h.span = h.span.past(&one, h.NewestFirst)
-				size += len(one.Records)
-				if len(h.page.Records) >= h.MaxRecords || size >= h.MaxBytes {
-					h.page.More = true
-					return nil
-				}
-			}
-			h.page.Scanned += len(b.Records)
-			if isLast := h.NewestFirst && b.Position <= h.span.from || !h.NewestFirst && b.PositionAfter() >= end; isLast {
-				h.finish(end)
-				return nil
-			}
-			h.span = h.span.past(&b.Batch, h.NewestFirst)
-		}
-		if len(batches) == 0 {
-			h.finish(end)
-			return nil
-		}
-		h.page.More = h.page.Scanned >= keyScanBytes || time.Now().After(deadline)
+// historyScan collects a key's records from the batches of a merge.
+type historyScan struct {
+	*historyRead
+	end  record.Position // of the range, or the position of open
+	size int
+
+	// Oldest first, the history ends before the key's first open record, so that its reader gets that once it is committed.
+	open           *OpenError
+	hidesCommitted bool
+}
+
+// take reports whether the scan goes on after a batch.
+func (s *historyScan) take(b pooledBatch) bool {
+	if s.NewestFirst && b.PositionAfter() <= s.span.from || !s.NewestFirst && b.Position >= s.span.until {
+		return false
 	}
-	return nil
+	found := slices.Collect(recordsWithKey(&b.Batch, s.Key))
+	if s.NewestFirst {
+		slices.Reverse(found)
+	}
+	for _, one := range found {
+		isOpen := b.partition.Transactions.Open.Has(one.First)
+		switch {
+		case one.Position < s.span.from, one.Position >= s.span.until:
+		case isOpen && !s.NewestFirst && s.open == nil:
+			s.open = &OpenError{b.partition.Name, one.First}
+			s.end = one.Position
+		case isOpen:
+		case s.open != nil:
+			s.hidesCommitted = true
+			return false
+		default:
+			s.add(one, b.partition)
+		}
+		if s.page.More {
+			return false
+		}
+	}
+	return true
+}
+
+func (s *historyScan) add(one record.Batch, p *mergedPartition) {
+	s.page.Records = append(s.page.Records, one)
+	s.page.Partitions = append(s.page.Partitions, KeyPartition{p.number, p.ID})
+	s.span = s.span.past(&one, s.NewestFirst)
+	s.size += len(one.Records)
+	s.page.More = len(s.page.Records) >= s.MaxRecords || s.size >= s.MaxBytes
 }
