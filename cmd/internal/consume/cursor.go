@@ -173,7 +173,11 @@ func (p *cursorPrinter) print(ctx context.Context, res *logv1.ConsumeResponse) e
 	offset := res.GetRecord().GetOffset()
 	if res.GetSkipped() > 0 {
 		p.skipped.Add(res.GetSkipped())
-		p.Warnf("retention has deleted %d unread records before offset %d%s", res.GetSkipped(), offset, p.ofPartition(res.GetPartition()))
+		place := fmt.Sprintf("before offset %d", offset)
+		if p.isPartitioned.Load() { // they may have been in any partition
+			place = "of " + p.Consumer.Topic
+		}
+		p.Warnf("retention has deleted %d unread records %s", res.GetSkipped(), place)
 	}
 	text, err := p.Line(res.Partition, res.GetRecord())
 	if err != nil {

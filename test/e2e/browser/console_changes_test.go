@@ -92,6 +92,7 @@ func rewindACursor(t *testing.T, p person) {
 	p.click("Rewind…")
 	p.enter("Continue at", "4001")
 	p.sees("its next record gets 4000")
+	p.forgive("status of 416")
 	p.enter("Continue at", "latest")
 	p.sees("skip 1,000 records")
 	p.click("Rewind")

@@ -6,6 +6,7 @@ import (
 	"github.com/logd-io/logd/internal/base/limits/membudget"
 	"github.com/logd-io/logd/internal/base/syntax"
 	"github.com/logd-io/logd/internal/clients/scan"
+	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 
@@ -15,6 +16,38 @@ func newKeyScan(x *exchange, sel selection) *scan.KeyScan {
 		x.topic = name
 		return partitionSource{topicSource{x}}
 	}}
+}
+
+// locateKey is KeyScan.Locate for the request's topic, which has count partitions.
+func (x *exchange) locateKey(ctx context.Context, ofKey *scan.KeyScan, count uint32) bool {
+	defer func() { x.topic = ofKey.Topic }() // the search has named the partitions
+	return ofKey.Locate(ctx, count, func(ctx context.Context, req *logv1.GetKeyRequest) error {
+		return x.backend.step(ctx, func() error {
+			return x.backend.call(ctx, logv1.Keys_Get_FullMethodName, req, new(logv1.GetKeyResponse))
+		})
+	})
+}
+
+// keyScanAt returns a scan that begins at a page like 2:120, if the selected key lies only in that partition. Otherwise it returns
+// nil, and the list must read the records of all keys.
+func (x *exchange) keyScanAt(ctx context.Context, sel selection, page string) *scan.KeyScan {
+	place, isPlace := record.ParsePlace(page)
+	if !isPlace || sel.Filter.Key == "" {
+		return nil
+	}
+	_, err := topicSource{x}.Offsets(ctx, nil)
+	refusal, isPartitioned := scan.AsPartitioned(err)
+	ofKey := newKeyScan(x, sel)
+	if !isPartitioned || !x.locateKey(ctx, ofKey, refusal.Partitions) || int(ofKey.At.Partition) != place.Partition {
+		return nil
+	}
+	start := syntax.Start{Offset: uint64(place.Offset), Exact: true}
+	if sel.Newest {
+		ofKey.Query.Until = &start
+	} else {
+		ofKey.Query.From = start
+	}
+	return ofKey
 }
 
 // listKey is listWhole for the records of a key that lies in one partition.

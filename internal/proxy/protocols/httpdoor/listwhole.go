@@ -8,7 +8,6 @@ import (
 	"github.com/logd-io/logd/internal/clients/scan"
 	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/internal/wire/recorderr"
-	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
@@ -24,15 +23,9 @@ func (h recordHandler) listFirstOfAll(ctx context.Context, x *exchange, sel sele
 	}
 	sel.Clean = nil // it belongs to an offset
 	ofKey := newKeyScan(x, sel)
-	get := func(ctx context.Context, req *logv1.GetKeyRequest) error {
-		return x.backend.step(ctx, func() error {
-			return x.backend.call(ctx, logv1.Keys_Get_FullMethodName, req, new(logv1.GetKeyResponse))
-		})
-	}
-	if ofKey.Locate(ctx, refusal.Partitions, get) {
+	if x.locateKey(ctx, ofKey, refusal.Partitions) {
 		return h.listKey(ctx, x, sel, ofKey)
 	}
-	x.topic = ofKey.Topic // the search for the key has named the partitions
 	return h.listWhole(ctx, x, sel, "")
 }
 
@@ -53,7 +46,11 @@ func (h recordHandler) listNextOfAll(ctx context.Context, x *exchange, sel selec
 	if sel.HasOffsets() || record.BaseTopic(x.topic) != x.topic {
 		return apierr.Invalid{Field: "page", Why: "applies to all partitions, so it excludes offsets and the name of a partition"}
 	}
-	if page := x.params.Get("page"); scan.IsBookmark(page) {
+	page := x.params.Get("page")
+	if ofKey := x.keyScanAt(ctx, sel, page); ofKey != nil {
+		return h.listKey(ctx, x, sel, ofKey)
+	}
+	if scan.IsBookmark(page) {
 		return h.listWhole(ctx, x, sel, page)
 	}
 	ofKey := newKeyScan(x, sel)

@@ -20,11 +20,15 @@ func testListsOfAllPartitions(w fixture) {
 		"?n=7": "abcdefg", "?n=2": "ab|cd|ef|g", "?n=5&order=newest": "gfedc|ba", "?n=2&from=1h": "ab|cd|ef|g", "?until=1h": "",
 		"?n=2&from=-1": "ce|g", "?n=3&until=-1": "abd|f", "?n=2&from=-2&order=newest": "gf|ec|b", "?text=MOV&n=1&order=newest": "e|d|",
 		"?key=moved": "de", "?key=moved&order=newest": "ed", "?key=still&n=1": "f|g", "?key=still&order=newest": "gf", "?key=absent": "",
+		"?page=1:0&n=3": "def|g", "?page=1:0&n=2&order=newest": "cb|a", "?page=0:0&key=moved": "e", "?page=0:0&key=still": "fg",
+		"?page=1:2&key=still": "g", "?page=1:2&key=still&order=newest": "f",
 	} {
 		require.Equal(w, want, s.pages(records, query), query)
 	}
 	require.Equal(w, "log", s.get(records+"?key=moved").header.Get("Logd-Order"))
 	require.Empty(w, s.get(records+"?key=still").header.Get("Logd-Order"), "the index of one partition serves it")
+	require.Empty(w, s.get(records+"?key=still&page=1:2").header.Get("Logd-Order"), "also from one of the key's records on")
+	s.get(records+"?page=3:0").expect(400, "no partition 3")
 	s.get(topic).expect(200, `"lowest_offset":0,"next_offset":7,"partitions":3`)
 	s.get(records+"?page=AAAA").expect(400, "INVALID")
 

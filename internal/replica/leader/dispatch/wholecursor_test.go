@@ -275,6 +275,21 @@ func TestEachRecordDeletedUnreadIsCountedOnce(t *testing.T) {
 	}
 }
 
+// A stream sends no response without a record.
+func TestTheLastRecordReportsTheLossOfLaterOnes(t *testing.T) {
+	withWindowTopic(t, 2, func(t *testing.T, w *windowTopic) {
+		w.read()
+		w.put(0, 10, "a")
+		w.put(1, 10, "b", "c")
+		change := entry.TopicChange{Op: entry.Trim, Name: "orders:1", First: 2, Floor: w.m.Next}
+		require.Equal(t, machine.Accepted, w.apply(entry.ChangeTopic(change)).Change)
+		s := w.take(0, 0)
+		require.Equal(t, []any{[]string{"orders@0"}, uint64(2)}, []any{recordsOf(s), s.Skipped})
+		require.Zero(t, w.take(0, time.Second).Skipped)
+		require.Equal(t, []record.Offset{1, 2}, w.committed())
+	})
+}
+
 func TestACursorPassesAPartitionThatIsDeletedToItsEnd(t *testing.T) {
 	withWindowTopic(t, 2, func(t *testing.T, w *windowTopic) {
 		w.put(0, 10, "a")

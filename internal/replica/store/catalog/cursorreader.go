@@ -23,6 +23,9 @@ type CursorReader struct {
 	skips   []skip                // not yet taken, by position
 	last    record.Mark           // the token after the last page
 	before  record.Mark           // and before it
+	// The token of the last page's last record ends at pageEnd. It reaches further if only deleted records follow, or their loss
+	// would be reported only with the next append.
+	pageEnd, reach record.Position
 }
 
 // skip counts records of one partition that were deleted unread. Tokens from the position on commit past them. So they are
@@ -101,11 +104,7 @@ func (r *CursorReader) Read(maxBytes int, buffer func(int) []byte) ([]PartitionB
 		}
 		page, err := r.Reader.Read(maxBytes, buffer)
 		if err == nil {
-			r.before = r.last
-		}
-		if len(page) > 0 {
-			b := &page[len(page)-1]
-			r.last = r.tokenAt(b.Partition, b.Next(), b.PositionAfter())
+			r.notePage(page)
 		}
 		if !errors.Is(err, ErrRecordsMissed) {
 			return page, err
@@ -118,6 +117,30 @@ func (r *CursorReader) Read(maxBytes int, buffer func(int) []byte) ([]PartitionB
 	return nil, ErrRestoring
 }
 
+func (r *CursorReader) notePage(page []PartitionBatch) {
+	r.before = r.last
+	if len(page) > 0 {
+		r.pageEnd = page[len(page)-1].PositionAfter()
+	}
+	r.reach = r.pageEnd
+	for _, s := range r.skips {
+		if s.position <= r.position { // no unread record lies before that
+			r.reach = max(r.reach, s.position)
+		}
+	}
+	if len(page) > 0 {
+		r.last = r.tokenAt(page[len(page)-1].Partition, page[len(page)-1].Next(), r.pageEnd)
+	}
+}
+
+// covered returns the position of the token whose record ends at a position.
+func (r *CursorReader) covered(position record.Position) record.Position {
+	if position == r.pageEnd && r.after.Whole.IsSet {
+		return r.reach
+	}
+	return position
+}
+
 // ReadWithFrames returns no frames. A token for each record would outweigh them.
 func (r *CursorReader) ReadWithFrames(maxBytes int, _ FrameLimit, buffer func(int) []byte) ([]PartitionBatch, error) {
 	return r.Read(maxBytes, buffer)
@@ -126,8 +149,9 @@ func (r *CursorReader) ReadWithFrames(maxBytes int, _ FrameLimit, buffer func(in
 // HasSkips reports whether a response has yet to report deleted records.
 func (r *CursorReader) HasSkips() bool { return len(r.skips) > 0 }
 
-// TakeSkipped returns how many deleted records the response with a token at that position reports.
+// TakeSkipped returns how many deleted records the response reports whose records end at that position.
 func (r *CursorReader) TakeSkipped(position record.Position) (count uint64) {
+	position = r.covered(position)
 	for len(r.skips) > 0 && r.skips[0].position <= position {
 		count += r.skips[0].count
 		r.skips = r.skips[1:]
@@ -145,7 +169,7 @@ func (r *CursorReader) tokenAt(partition int, next record.Offset, position recor
 	}
 	token := record.Mark{Consumer: name, Epoch: r.Cursor.Epoch, Offset: next}
 	if r.after.Whole.IsSet {
-		token.Whole = record.Whole{IsSet: true, Position: position, Reader: r.after.Whole.Reader}
+		token.Whole = record.Whole{IsSet: true, Position: r.covered(position), Reader: r.after.Whole.Reader}
 	} else if p := r.Cursor.Partition(partition); p != nil && p.State != nil {
 		token.Epoch = p.State.Epoch
 	}

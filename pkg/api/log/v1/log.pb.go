@@ -608,7 +608,7 @@ type ConsumeResponse struct {
 	Record *Record                `protobuf:"bytes,2,opt,name=record,proto3" json:"record,omitempty"`
 	// Only with a cursor. Sending it back commits all records up to this one, in all partitions.
 	Done string `protobuf:"bytes,3,opt,name=done,proto3" json:"done,omitempty"`
-	// Only with a cursor: how many unread records before this one retention deleted.
+	// Only with a cursor: how many unread records retention has deleted, in any partition, that done passes.
 	Skipped uint64 `protobuf:"varint,4,opt,name=skipped,proto3" json:"skipped,omitempty"`
 	// Only in a topic with keys, without a cursor: the tombstones below this offset had taken
 	// effect on all that was read. A stream sends it in its first response, and whenever it falls.
