@@ -24,7 +24,8 @@ queues have not finished. The others keep their offsets. On a terminal, the comm
 go, and asks first.
 
 A time or latest trims all partitions. An offset needs one, like orders:1. If that deletes a key's
-newest record and leaves an older value elsewhere, the value becomes doubtful; see 'logd key list -h'.
+newest record and leaves an older value elsewhere, the value becomes doubtful; see
+'logd key list -h'.
 
 The nodes free the space when at least half of a file is deleted. 'logd erase -wait' frees all
 of it, and leaves none of the records on any member's disk.` + manageHelp,

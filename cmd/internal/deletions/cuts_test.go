@@ -42,11 +42,14 @@ func (m *model) hasUncheckedCuts(t *topic) bool {
 // hasOutdatedFrom reports whether t has had a value, at an offset or later, whose key has lost a later record in another
 // partition. In a restored cluster, the values before it are doubtful too.
 func (m *model) hasOutdatedFrom(t *topic, offset uint64) bool {
-	return slices.ContainsFunc(t.records[offset:], func(v *item) bool {
-		wasValue := !v.isTombstone || !v.changedAt.IsZero()
-		return wasValue && slices.ContainsFunc(m.siblingsOf(t), func(other *topic) bool {
-			return slices.ContainsFunc(other.withKey(v.key), func(r *item) bool { return r.offset < other.lowest && r.step >= v.step })
-		})
+	return slices.ContainsFunc(t.records[offset:], func(v *item) bool { return m.isOutdated(t, v) })
+}
+
+// isOutdated reports whether a record of t is a value whose key has lost a later record in another partition.
+func (m *model) isOutdated(t *topic, v *item) bool {
+	wasValue := !v.isTombstone || !v.changedAt.IsZero()
+	return wasValue && slices.ContainsFunc(m.siblingsOf(t), func(other *topic) bool {
+		return slices.ContainsFunc(other.withKey(v.key), func(r *item) bool { return r.offset < other.lowest && r.step >= v.step })
 	})
 }
 

@@ -118,7 +118,8 @@ func (w *world) scan(name string) {
 		for _, t := range partitions {
 			w.countIf("range beside a transaction", t.transaction != nil)
 			for _, r := range t.readable() {
-				if !got[r] && !r.isOpen && len(r.allowed) == 0 {
+				mayLeaveOut := name == t.base() && w.isOutdated(t, r)
+				if !got[r] && !r.isOpen && len(r.allowed) == 0 && !mayLeaveOut {
 					w.violation("wrong range", "a scan of %s has succeeded without %s", name, describeRecord(t, r))
 				}
 			}

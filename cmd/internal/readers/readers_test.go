@@ -171,11 +171,8 @@ func (r *round) readRow(t *testing.T, sub *subject) {
 		if sub.partitions == 1 || bareName == no {
 			continue
 		}
-		switch {
-		case bareName == gotPartitioned:
+		if bareName == gotPartitioned {
 			want = gotPartitioned
-		case bareName == yesUnlessOpen && sub.name == "open":
-			want = gotWaiting
 		}
 		r.check(column, &query{subject: sub, t: t, topicName: sub.topic, isBare: true}, want)
 	}

@@ -36,9 +36,6 @@ const (
 
 	yes cell = "yes"
 	no  cell = "no"
-
-	// yesUnlessOpen is yes, except that the reader waits in the state "open".
-	yesUnlessOpen cell = "yes, open waits"
 )
 
 // at returns the cell for one round. A cell like "value, then skipped" changes with the purge.
@@ -127,7 +124,7 @@ func (tb table) problems() (problems []string) {
 		}
 	}
 	for _, r := range readers {
-		need(rowBareName, r.name, yes, no, gotPartitioned, yesUnlessOpen)
+		need(rowBareName, r.name, yes, no, gotPartitioned)
 		need(rowNeedsBucket, r.name, yes, no)
 		for _, s := range states {
 			need(s.name, r.name)

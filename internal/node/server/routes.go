@@ -223,7 +223,7 @@ func consumeStream(reads *read.Service, cursors *consumers.Service) func(grpc.Se
 		if err := call.ReceiveRequest(stream, &req); err != nil {
 			return err
 		}
-		if req.GetCursor() == "" || req.GetAllPartitions() != nil { // StreamTopic refuses the two together
+		if req.GetCursor() == "" {
 			return reads.StreamTopic(&req, stream)
 		}
 		return cursors.StreamCursor(&req, stream)

@@ -250,7 +250,7 @@ func TestEachRecordDeletedUnreadIsCountedOnce(t *testing.T) {
 		for _, count := range []int{1, 2, 100} {
 			withWindowTopic(t, 3, func(t *testing.T, w *windowTopic) {
 				for i := range 30 {
-					w.put(i%3, 10, fmt.Sprint(i))
+					w.put(i%3, 10, "") // these trims look up no keys, so they would make each doubtful
 				}
 				w.read()
 				w.trim(1, 7)
@@ -279,8 +279,8 @@ func TestEachRecordDeletedUnreadIsCountedOnce(t *testing.T) {
 func TestTheLastRecordReportsTheLossOfLaterOnes(t *testing.T) {
 	withWindowTopic(t, 2, func(t *testing.T, w *windowTopic) {
 		w.read()
-		w.put(0, 10, "a")
-		w.put(1, 10, "b", "c")
+		w.put(0, 10, "")
+		w.put(1, 10, "", "")
 		change := entry.TopicChange{Op: entry.Trim, Name: "orders:1", First: 2, Floor: w.m.Next}
 		require.Equal(t, machine.Accepted, w.apply(entry.ChangeTopic(change)).Change)
 		s := w.take(0, 0)

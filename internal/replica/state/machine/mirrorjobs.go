@@ -205,7 +205,7 @@ func (m *Machine) moveCopiedCursor(link int, t *Topic, mark *record.Mark, result
 	return isMoved
 }
 
-// copyOtherMarks moves a cursor in the further partitions of a copied done (R13). isRewound says that the source has rewound it since
+// copyOtherMarks moves a cursor in the further partitions of a copied done. isRewound says that the source has rewound it since
 // the last snapshot. Only then does it go back, or it would repeat a key's old value without the new one.
 func (m *Machine) copyOtherMarks(link int, done *record.Mark, isRewound bool, result *Result) {
 	s := m.topics
@@ -215,7 +215,7 @@ func (m *Machine) copyOtherMarks(link int, done *record.Mark, isRewound bool, re
 			// The partition is newer than the last binding, and so has no record before the done's.
 			continue
 		}
-		// The copy has all records before the done's (R12). It may still lack the holes after them.
+		// The copy has all records before the done's. It may still lack the holes after them.
 		other.Offset = min(other.Offset, t.Next)
 		switch c := s.consumers.Get(other.Consumer); {
 		case c == nil, c.Next < other.Offset:
