@@ -78,28 +78,33 @@ func TestBatchesCarryWhatSingleResponsesDo(t *testing.T) {
 		total += b.count
 	}
 	for server, c := range map[string]*client.Client{"node": w.plain, "proxy": w.proxied} {
-		for _, cursor := range []string{"", name} {
+		// A cursor has one reader, so each stream gets its own.
+		for cursor, second := range map[string]string{"": "", name[len(server):] + server: server + name[len(server):]} {
 			topics := logv1.NewTopicsClient(c.Conn())
 			singles, err := topics.ConsumeStream(ctx, &logv1.TopicConsumeRequest{Topic: name, Cursor: cursor, WithTimes: true})
 			require.NoError(t, err)
-			batches, err := topics.ConsumeStream(ctx, &logv1.TopicConsumeRequest{Topic: name, Cursor: cursor, WithTimes: true, WithBatches: true})
+			batches, err := topics.ConsumeStream(ctx, &logv1.TopicConsumeRequest{Topic: name, Cursor: second, WithTimes: true, WithBatches: true})
 			require.NoError(t, err)
 			responses := 0
 			for read := 0; read < total; responses++ {
 				batch, err := batches.Recv()
 				require.NoError(t, err, server)
 				require.LessOrEqual(t, len(batch.Records), burst.MaxJoined, server)
-				var tokens []string
+				var tokens, batchTokens []string
+				placeOf := func(token string) string { return strings.SplitN(token, "~", 4)[3] } // without names and epoch
+				for _, token := range batch.DoneTokens {
+					batchTokens = append(batchTokens, placeOf(token))
+				}
 				for _, rec := range batch.Records {
 					want, err := singles.Recv()
 					require.NoError(t, err, server)
 					require.True(t, proto.Equal(want.Record, rec), "%s at %d", server, read)
 					if cursor != "" {
-						tokens = append(tokens, want.Done)
+						tokens = append(tokens, placeOf(want.Done))
 					}
 					read++
 				}
-				require.Equal(t, tokens, batch.DoneTokens, server)
+				require.Equal(t, tokens, batchTokens, server)
 			}
 			require.Less(t, responses, total/40, server) // a node counts the tokens towards the size of a response
 		}
