@@ -150,6 +150,12 @@ func (c *simClient) succeeded(n *simNode, err error) bool {
 	return err == nil
 }
 
+// delivered returns a record as its client gets it.
+func delivered(rec catalog.CursorRecord) []byte {
+	_, data := record.CutDue(rec.Data)
+	return data
+}
+
 // next is one round of a cursor's loop.
 func (c *simClient) next(ctx context.Context, n *simNode) {
 	since := c.o.confirmations()
@@ -158,7 +164,7 @@ func (c *simClient) next(ctx context.Context, n *simNode) {
 		c.o.count(func(c *counts) { c.StoppedCursors++ })
 		_, _ = n.r.Consumers().Change(ctx, dispatch.Caller{}, c.consumer, dispatch.Change{Op: entry.Rewind, Offset: &missed.Offset})
 	}
-	if c.succeeded(n, err) && len(s.Records) > 0 && c.o.checkDelivery(n, c.id, s.Done, s.Records[0].Data, since) {
+	if c.succeeded(n, err) && len(s.Records) > 0 && c.o.checkDelivery(n, c.id, s.Done, delivered(s.Records[0]), since) {
 		c.handle(s.Done)
 	}
 }

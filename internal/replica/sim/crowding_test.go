@@ -66,12 +66,12 @@ func (c *simClient) appendLetter(ctx context.Context, n *simNode) {
 	since := c.o.confirmations()
 	s, err := n.r.Consumers().Next(ctx, c.caller(), dispatch.CursorAsk{CursorScope: catalog.CursorScope{Consumer: c.consumer}, Done: c.done})
 	c.done = ""
-	if err != nil || len(s.Records) == 0 || !c.o.checkDelivery(n, c.id, s.Done, s.Records[0].Data, since) {
+	if err != nil || len(s.Records) == 0 || !c.o.checkDelivery(n, c.id, s.Done, delivered(s.Records[0]), since) {
 		return
 	}
 	c.o.noteReported(c.o.consumed.handled, s.Done)
 	c.o.noteHurriedByLetter(s.Done)
-	again := record.AppendHeader(slices.Clone(s.Records[0].Data), record.HeaderOnlyQueue, simJobs+"/"+simPlain.Name)
+	again := record.AppendHeader(slices.Clone(delivered(s.Records[0])), record.HeaderOnlyQueue, simJobs+"/"+simPlain.Name)
 	part := record.Part{Topic: simJobs, Count: 1, Records: record.AppendToBatch(nil, again), Done: new(s.Done)}
 	c.pauseRandomly(300 * time.Millisecond)
 	c.atLeader(func(c *simClient, ctx context.Context, n *simNode) {

@@ -327,7 +327,7 @@ func (c *simClient) nextOfAll(ctx context.Context, n *simNode) {
 		}
 		var last record.Mark
 		for i, done := range marksOf(ctx, n, scope, &s) {
-			if !c.o.checkDelivery(n, c.id, done, s.Records[i].Data, since) {
+			if !c.o.checkDelivery(n, c.id, done, delivered(s.Records[i]), since) {
 				return
 			}
 			c.o.checkKeyOrder(n, done, cursors)
