@@ -26,7 +26,8 @@ type chaosConsumer struct {
 	logv1.TopicsClient
 	c             *workload
 	name, done    string
-	number, count int // the client's number, and how many outputs it has sent
+	number, count int    // the client's number, and how many outputs it has sent
+	patienceMs    uint32 // set once the servers have shown that they know standbys
 }
 
 // startConsumers starts a producer of jobsTopic, and two clients each for three cursors and two queues. The returned
@@ -75,12 +76,17 @@ func (c *workload) startConsumers() (drain func()) {
 }
 
 func (k *chaosConsumer) next() error {
-	resp, err := k.Consume(k.c.stopCtx, &logv1.TopicConsumeRequest{Topic: jobsTopic, Cursor: k.name, Done: k.done, WaitMs: 1000})
+	resp, err := k.Consume(k.c.stopCtx, &logv1.TopicConsumeRequest{Topic: jobsTopic, Cursor: k.name, Done: k.done, WaitMs: 1000, TakeOverAfterMs: k.patienceMs})
+	sent := k.done
 	k.done = resp.GetDone()
 	switch {
+	case resp.GetStandby():
+		k.patienceMs = 1000
 	case resp.GetRecord() == nil:
-	case rand.IntN(5) == 0:
+	case rand.IntN(40) == 0: // it has died, so the next reader waits for its turn to end
 		k.done = ""
+	case rand.IntN(6) == 0 && sent != "": // the response was lost
+		k.done = sent
 	case k.name == copyingConsumer:
 		return k.output(k.done)
 	case rand.IntN(3) == 0:

@@ -77,7 +77,7 @@ func (c *consumer) copyByQueue(ctx context.Context) error {
 
 // next commits the last record, and returns the next one or nil.
 func (c *consumer) next(ctx context.Context) (*logv1.Record, error) {
-	resp, err := c.Consume(ctx, &logv1.TopicConsumeRequest{Topic: c.topic, Cursor: c.name, Done: c.done, WaitMs: 1000})
+	resp, err := c.Consume(ctx, &logv1.TopicConsumeRequest{Topic: c.topic, Cursor: c.name, Done: c.done, WaitMs: 1000, TakeOverAfterMs: 1000})
 	c.done = resp.GetDone()
 	return resp.GetRecord(), err
 }
