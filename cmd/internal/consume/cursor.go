@@ -84,7 +84,7 @@ func (p *cursorPrinter) runToEnd(ctx context.Context) error {
 		return err
 	}
 	if ctx.Err() != nil || p.isAtLimit() {
-		return nil
+		return nil //nolint:nilerr // an interrupt is no failure
 	}
 	// A scan of the newest record waits until no acknowledged one is held.
 	newest := client.Range{NewestFirst: true, Limit: 1}

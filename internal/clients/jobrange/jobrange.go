@@ -53,4 +53,3 @@ func Locate(ctx context.Context, call Call, topic string, at syntax.Start) (Poin
 	}
 	return Point{o.GetTopicId(), o.GetLowest(), o.GetNext(), offset, start, o.GetGaps()}, nil
 }
-

@@ -22,4 +22,3 @@ func UnixNano(at syntax.Start) int64 {
 	}
 	return *at.UnixNano()
 }
-

@@ -83,14 +83,3 @@ func (p *recordPage) costWith(r *logv1.Record, form valueForm) int {
 	}
 	return 2*size + jsonCost(shown)
 }
-
-// joinLines turns the lines into the elements of an array, in place.
-func (p *recordPage) joinLines() {
-	text := bytes.TrimSuffix(p.text.Bytes(), []byte{'\n'})
-	for i, c := range text {
-		if c == '\n' {
-			text[i] = ','
-		}
-	}
-	p.text.Truncate(len(text))
-}

@@ -153,15 +153,6 @@ func (t *term) lookup(name record.Consumer) (catalog.ConsumerView, error) {
 	return r, err
 }
 
-// lookupInEpoch is like term.lookup, but refuses with machine.Moved unless the consumer exists and has the given epoch.
-func (t *term) lookupInEpoch(name record.Consumer, epoch uint64) (catalog.ConsumerView, error) {
-	r, err := t.lookup(name)
-	if err == nil && (r.Consumer == nil || r.Consumer.Epoch != epoch) {
-		err = refusal(name, machine.Moved)
-	}
-	return r, err
-}
-
 // addWaiter counts a call as waiting until it calls leave.
 func (t *term) addWaiter(caller Caller) (leave func(), err error) {
 	t.mu.Lock()
