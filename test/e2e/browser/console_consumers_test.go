@@ -136,6 +136,7 @@ func clickTwice(t *testing.T, p person) {
 	require.Equal(t, true, p.field(t, queue, "paused"))
 
 	// Two taps or key presses have no count, so only their times tell.
+	p.until("the end of that double click", `!person.wouldDoubleClick(person.lastClick.x, person.lastClick.y)`)
 	const pressTwice = `(([first, second]) => { const b = person.control(%q); b.dispatchEvent(first); return b.dispatchEvent(second); })(
 		[0, 1].map(() => new PointerEvent('click', {bubbles: true, cancelable: true})))`
 	require.False(t, eval[bool](p.tab, fmt.Sprintf(pressTwice, "Resume")), "the second press is cancelled")
