@@ -59,7 +59,8 @@ func groupDescribeCommand() cli.Command {
 node.
 
 COMMITTED is the offset at which the group continues, and NEXT the one that the next record gets.
-OLDEST is the age of the first uncommitted record. Without a commit, all records of a partition count.` + heldHelp,
+OLDEST is the age of the first uncommitted record. Without a commit, all records of a partition
+count.` + heldHelp,
 		Examples: `group describe billing
 group describe -format json shop/billing`,
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {

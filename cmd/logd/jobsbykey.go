@@ -11,8 +11,8 @@ import (
 // byKeyHelp is part of the help of the commands that change the jobs of a key.
 const byKeyHelp = `
 
--record-key chooses all jobs of a key in all partitions, in place of offsets. The topic needs keys, and
-you also need permission to receive.`
+-record-key chooses all jobs of a key in all partitions, in place of offsets. The topic needs
+keys, and you also need permission to receive.`
 
 // jobKeyFlags declares -record-key and -key-encoding. The result returns the key, or "" without the flag.
 func jobKeyFlags(fs *flag.FlagSet) func() (string, error) {

@@ -245,8 +245,8 @@ func (r resetRig) testHTTP(t *testing.T) {
 	post(http.StatusPreconditionFailed, "topic=orders&to=latest", "", "*")
 	require.JSONEq(t, `{"name":"web","is_new":true,"dry_run":false,"partitions":[{"topic":"orders","partition":0,"committed_offset":4,"next_offset":5,"lag":1}]}`,
 		post(http.StatusOK, "topic=orders:0&to=-1", "", ""))
-	require.JSONEq(t, `{"name":"web","is_new":false,"dry_run":true,"partitions":[
-{"topic":"orders","partition":0,"former_offset":4,"committed_offset":2,"next_offset":5}]}`,
+	require.JSONEq(t, `{"name":"web","is_new":false,"dry_run":true,"repeated":2,"partitions":[
+{"topic":"orders","partition":0,"former_offset":4,"committed_offset":2,"next_offset":5,"lag":3}]}`,
 		post(http.StatusOK, "", `{"topic":"orders:0","to":"2020-01-01T02:00:00Z","dry_run":true}`, "*"))
 	require.Equal(t, []string{"0=4"}, newCommitter(t, r.broker, "web", "orders").fetch())
 }
