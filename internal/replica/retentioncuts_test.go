@@ -151,6 +151,11 @@ func TestASizeDeletesSingleRecordsOfABatch(t *testing.T) {
 					require.EqualValues(t, records<<10, extent.Bytes, name)
 				}
 				time.Sleep(time.Minute)
+				for name := range configs { // the packs have been rewritten by now
+					floor, err := r.Topics().Space.FloorForSize(c.topic(name), uint64(records)<<10)
+					require.NoError(t, err)
+					require.Equal(t, c.topic(name).Floor, floor, "%s fits with %d records, packed: %v", name, records, isPacked)
+				}
 			}
 		})
 	}

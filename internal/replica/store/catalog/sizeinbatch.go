@@ -70,7 +70,8 @@ func (sp *Space) floorInBatch(t Topic, begin, end record.Position, limit uint64)
 	b, _, err := sp.c.Records.locate(&t, last)
 	k := evictedChunk(err)
 	switch {
-	case k != nil && k.Count == 1, err == nil && b.Count == 1: // one record needs no read, and may be large
+	case k != nil && k.Count == 1, err == nil && b.Count == 1 && len(b.Records) == 0:
+		// One record needs no read, and may be large. But one from a pack may be the rest of a batch, which the index counts whole.
 		return end
 	case err != nil:
 		return begin
