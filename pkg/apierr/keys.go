@@ -106,16 +106,26 @@ func (e Compacted) GRPCStatus() *status.Status {
 type TombstonesMissed struct {
 	Topic  string
 	Offset uint64
+	// IsRestored gives another cause: a restore of the topic has undone records that the cursor may have read.
+	IsRestored bool
 }
 
 func (e TombstonesMissed) Error() string {
+	if e.IsRestored {
+		return fmt.Sprintf("a restore of topic %q has undone records that this cursor may have read: if you keep a copy of the keys, discard it "+
+			"and rewind the cursor to the earliest record; otherwise rewind it to offset %d, where it stands", e.Topic, e.Offset)
+	}
 	return fmt.Sprintf("tombstones of topic %q after offset %d have expired unread: discard what you have read, and start from the beginning; "+
 		"a higher tombstone_age gives readers more time", e.Topic, e.Offset)
 }
 
 // GRPCStatus returns e as a gRPC status.
 func (e TombstonesMissed) GRPCStatus() *status.Status {
-	return build(codes.FailedPrecondition, ReasonTombstonesMissed, e.Error(), map[string]string{KeyTopic: e.Topic, KeyOffset: num(e.Offset)})
+	metadata := map[string]string{KeyTopic: e.Topic, KeyOffset: num(e.Offset)}
+	if e.IsRestored {
+		metadata[KeyWhy] = whyReplaced
+	}
+	return build(codes.FailedPrecondition, ReasonTombstonesMissed, e.Error(), metadata)
 }
 
 // keysErr is Err for the errors of this file, and nil for others.
@@ -139,7 +149,7 @@ func (i Info) keysErr() error {
 		next, _ := i.Uint(KeyNext)
 		return Compacted{Topic: topic, Offset: offset, Next: next}
 	case i.Reason == ReasonTombstonesMissed:
-		return TombstonesMissed{Topic: topic, Offset: offset}
+		return TombstonesMissed{Topic: topic, Offset: offset, IsRestored: i.Metadata[KeyWhy] == whyReplaced}
 	}
 	return nil
 }

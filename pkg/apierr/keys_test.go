@@ -17,6 +17,7 @@ func TestErrorsOfKeysSurviveTheWire(t *testing.T) {
 		apierr.KeysDisabled{Topic: "a"}:                               "FailedPrecondition KEYS_DISABLED",
 		apierr.KeysDisabled{Topic: "a", IsMissing: true}:              "FailedPrecondition KEYS_DISABLED",
 		apierr.Compacted{Topic: "a", Offset: 1, Next: 5}:              "NotFound COMPACTED",
+		apierr.TombstonesMissed{Topic: "a", IsRestored: true}:         "FailedPrecondition TOMBSTONES_MISSED",
 		apierr.TombstonesMissed{Topic: "a", Offset: 1}:                "FailedPrecondition TOMBSTONES_MISSED",
 		apierr.NotSent{Why: "indexing"}:                               "Unavailable NOT_SENT",
 	} {

@@ -80,7 +80,8 @@ const (
 	// restore has left it out. Continue at `next`.
 	ReasonCompacted Reason = "COMPACTED"
 	// ReasonTombstonesMissed means that tombstones after `offset` have expired unread. Discard what you have read, and start
-	// from the beginning. A higher `tombstone_age` gives readers more time.
+	// from the beginning. A higher `tombstone_age` gives readers more time. If `why` is `replaced`, a restore has undone records that
+	// the cursor may have read.
 	ReasonTombstonesMissed Reason = "TOMBSTONES_MISSED"
 )
 

@@ -48,6 +48,7 @@ type ReturningTopic struct {
 	Name       string `json:"name"`
 	Partitions int    `json:"partitions"`
 	Offsets    uint64 `json:"offsets"`
+	HasKeys    bool   `json:"has_keys,omitempty"`
 	// Expired is how many offsets are older than AgeSeconds, the age that applies in the cluster.
 	Expired    uint64  `json:"expired_offsets"`
 	AgeSeconds float64 `json:"age_seconds"`
@@ -142,7 +143,7 @@ func (j *job) noteReturns(ctx context.Context, p *Plan, imported, present *descr
 	for _, t := range imported.GetTopics() { // partition 0 of a topic sorts before its others
 		name := record.BaseTopic(t.GetName())
 		if name == t.GetName() {
-			p.Returns = append(p.Returns, ReturningTopic{Name: name})
+			p.Returns = append(p.Returns, ReturningTopic{Name: name, HasKeys: apiconf.FromNode(t).Keys != record.NoKeys})
 		}
 		age, err := ageOf(imported, t, time.Duration(limits.GetAgeNanos()))
 		if err != nil {

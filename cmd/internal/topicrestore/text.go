@@ -81,6 +81,9 @@ func (p *Plan) warnings() (all []string) {
 		add("Later erasures in %s do not reach %s.", p.SourceTopic, p.Topic)
 		return all
 	}
+	if len(p.Cursors) > 0 && p.Returns[0].HasKeys {
+		add("If later records are lost, the cursors get TOMBSTONES_MISSED until you rewind them, since their readers may keep the lost values.")
+	}
 	return append(all,
 		"Consumers repeat their work since then, and its outputs stay in other topics: exactly-once does not span a restore.",
 		"A mirror to a standby stops this topic as recreated, until you delete the standby's copy.")

@@ -34,8 +34,9 @@ func Explain(err error) error {
 	code := st.Code().String()
 	message := st.Message()
 	text := code + ": " + message
+	info, _ := apierr.From(err)
 	switch {
-	case apierr.ReasonOf(err) == apierr.ReasonTombstonesMissed:
+	case info.Reason == apierr.ReasonTombstonesMissed && info.Metadata[apierr.KeyWhy] == "":
 		text = message + " (read with -from earliest, or run 'logd cursor rewind -to earliest')"
 	case len(st.Details()) > 0 || code == "Unknown":
 		text = message // the server has explained it

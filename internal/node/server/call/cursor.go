@@ -73,7 +73,7 @@ func RefuseCursorRead(topics *catalog.Catalog, topic string, err error) error {
 		if record.BaseTopic(topic) == topic {
 			topic = topics.ShownName(record.RowName(topic, e.Partition))
 		}
-		return apierr.TombstonesMissed{Topic: topic, Offset: uint64(e.Offset)}
+		return apierr.TombstonesMissed{Topic: topic, Offset: uint64(e.Offset), IsRestored: e.IsUndone}
 	}
 	if e, ok := errors.AsType[*catalog.RevivedKeyError](err); ok {
 		return apierr.Partitioned{Topic: e.Topic, Partitions: uint32(e.Partitions), Why: e.Error()}

@@ -166,7 +166,7 @@ func (s *Service) withOwnership(stream grpc.ServerStream, req ownershipRequest, 
 	return s.Streams.ServeRead(by.WrapStream(stream), func(ctx context.Context, snd *call.Sender) error {
 		ownership, err := s.acquire(ctx, by, req, asksForAll, readsAll)
 		if err != nil {
-			return err
+			return call.RefuseCursorRead(s.Catalog, req.GetTopic(), err)
 		}
 		owned, cancel := context.WithCancelCause(ctx)
 		defer cancel(call.ErrEnded)

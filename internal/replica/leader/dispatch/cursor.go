@@ -201,6 +201,9 @@ func (c *cursorCall) readNext(ctx context.Context) (Step, record.Position, error
 	if err != nil {
 		return Step{}, 0, err
 	}
+	if err := now.CheckUndone(); err != nil {
+		return Step{}, 0, err
+	}
 	c.cursor = now
 	step, err := c.read(ctx, start)
 	return step, start.Whole.Position, err

@@ -274,6 +274,9 @@ func (h *Hold) seekStart(ctx context.Context) error {
 	if c, err = t.cursorInEpoch(ctx, h.caller, c.CursorScope, c.Epoch); err != nil {
 		return err
 	}
+	if err := c.CheckUndone(); err != nil {
+		return err
+	}
 	h.Cursor = c
 	first := &c.Partitions[0]
 	next := first.Committed()

@@ -35,6 +35,8 @@ type Consumer struct {
 	Run         entry.Run
 	// MayRepeat is set while the copy of a queue may lack the done of a copied output. It stays after a promotion.
 	MayRepeat bool
+	// IsUndone is set for a cursor whose reader may keep keys with values that a restore has undone, until a rewind. It needs format 6.
+	IsUndone bool
 
 	// From format 6 on, these tell whether a queue yields its jobs before its topic refuses produces.
 	IsOfReader bool          // everyone who has created or configured it may only read the topic
@@ -195,6 +197,7 @@ func (m *Machine) changeConsumer(change *entry.ConsumerChange, result *Result) V
 			c.Epoch = m.Hash
 			c.Term = 0
 			c.Clean = change.Clean
+			c.IsUndone = false
 			s.setCommitted(c, c.Committed.Moved())
 		}
 	case entry.Restore:

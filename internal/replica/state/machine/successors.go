@@ -83,6 +83,34 @@ func (m *Machine) succeed(t *Topic, c *entry.MirrorChange, result *Result) {
 		next = max(next, record.AfterJump(t.Next, c.JumpTo))
 	}
 	m.skipTo(t, next, result)
+	if c.Restore.IsOwn && isKnown && t.HasKeys() && s.hasLostRecords(s.byID.Get(t.ID), former) {
+		s.stopCursors(t.Name, result)
+	}
+}
+
+// hasLostRecords reports whether the restored partition t lacks records of its predecessor. Partition 0 also stands for those
+// that the topic has lost altogether.
+func (s *topics) hasLostRecords(t *Topic, former *formerEnd) bool {
+	if former.next > 0 && t.Gaps().Has(former.next-1) && t.Gaps().Has(former.next) {
+		return true
+	}
+	if isPartition(t.Name) {
+		return false
+	}
+	dropped := s.formerEnds.Get(record.RowName(t.Name, t.Config.PartitionCount()))
+	return dropped != nil && dropped.index == former.index
+}
+
+// stopCursors is AnswersTo for the cursors of a partition with keys. They are back at the offsets of the backup, and nothing tells how
+// far each has read since. Kafka's protocol has no such error, and a redrive keeps no copy.
+func (s *topics) stopCursors(partition string, result *Result) {
+	for _, c := range slices.Collect(s.consumersOf(partition)) {
+		if !c.Queue && !c.Committed.IsLast && !c.IsRedrive() {
+			c = s.consumers.Edit(c.Consumer)
+			c.IsUndone = true
+			result.touch(c)
+		}
+	}
 }
 
 // after returns where a successor continues whose records end at next. A gap ends one past the former end, so that a reader at that

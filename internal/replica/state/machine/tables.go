@@ -154,6 +154,7 @@ var consumerSchema = &table.Schema[record.Consumer, Consumer]{
 		c.Bool(22, &k.IsOfReader)
 		row.Int(c, 23, &k.LeasedAt)
 		row.Int(c, 24, &k.Unreported)
+		c.Bool(25, &k.IsUndone)
 	},
 }
 

@@ -135,6 +135,16 @@ func (c *Cursor) IsComplete() bool {
 	return true
 }
 
+// CheckUndone returns a *TombstonesMissedError if the cursor must not be read until it is rewound. See machine.Consumer.IsUndone.
+func (c *Cursor) CheckUndone() error {
+	for i := range c.Partitions {
+		if p := &c.Partitions[i]; p.State != nil && p.State.IsUndone {
+			return &TombstonesMissedError{Partition: p.Number, Offset: p.State.Next, IsUndone: true}
+		}
+	}
+	return nil
+}
+
 // Partition returns the partition with that number, or nil.
 func (c *Cursor) Partition(number int) *CursorPartition {
 	i, exists := slices.BinarySearchFunc(c.Partitions, number, func(p CursorPartition, number int) int { return p.Number - number })

@@ -17,6 +17,7 @@ import (
 type TombstonesMissedError struct {
 	Partition int
 	Offset    record.Offset
+	IsUndone  bool // a restore has taken records away, for which no tombstone will come
 }
 
 func (e *TombstonesMissedError) Error() string {
@@ -41,7 +42,7 @@ func (r *Reader) checkNothingMissed() (horizonSum uint64, _ error) {
 			return 0, ErrNotFound
 		}
 		if r.resumed == nil && s.staged.Keys.HasPassed(p.returned, p.lowestClean) {
-			return 0, &TombstonesMissedError{p.number, p.returned}
+			return 0, &TombstonesMissedError{Partition: p.number, Offset: p.returned}
 		}
 		horizonSum += uint64(s.staged.Keys.Horizon)
 	}
@@ -148,7 +149,7 @@ func (r *Reader) checkResumed(horizonSum uint64) error {
 		// Any of the vanished offsets may be in this partition, and may have been a tombstone.
 		offset := p.returned - min(p.returned, vanished)
 		if k.Horizon > offset {
-			return &TombstonesMissedError{p.number, offset}
+			return &TombstonesMissedError{Partition: p.number, Offset: offset}
 		}
 	}
 	return nil
