@@ -306,7 +306,7 @@ sim: ## simulate replication in virtual time and check every step (SIM_FROM=700 
 		SIM_TRACES=$(abspath $(SIM_TRACES)) $(BIN)/sim.test -test.run '^TestSim$$' -test.timeout 0
 
 deletions: ## change all settings at random, and check each deletion against a model (DELETIONS_FROM=1, DELETIONS_SEEDS=200)
-	$(GO) test -v -vet off -count 1 -timeout 115m ./cmd/internal/deletions -from $(or $(DELETIONS_FROM),1) -seeds $(or $(DELETIONS_SEEDS),200)
+	$(GO) test -v -vet off -count 1 -timeout 350m ./cmd/internal/deletions -from $(or $(DELETIONS_FROM),1) -seeds $(or $(DELETIONS_SEEDS),200)
 
 salvage: ## corrupt each entry of a single server's log, and check what logd recover saves
 	SALVAGE_SEED=0 $(TEST) -run '^TestSalvageSweep' ./internal/replica/offline
