@@ -29,6 +29,7 @@ type sample struct {
 	Trails           []sampleTrail
 	UniqueJobs       []string            // the topics whose records are unique jobs
 	OpenTransactions []sampleTransaction // their topics are not in Topics
+	Replaced         []sampleReplaced    `json:",omitempty"`
 
 	// Unlisted are further topics that Topics leaves out, with all their partitions: a schedule appends to them, or a read
 	// would wait for a transaction.

@@ -115,6 +115,9 @@ func (w *world) restoreFrom(dir string) {
 // requireSameCluster uses the sample's request ids, tokens and receipts. The newest request ids count at any age.
 func (s *sample) requireSameCluster(w *world, c *client.Client) {
 	s.requireTransactionsCommit(w, c)
+	for _, r := range s.Replaced {
+		r.requirePast(w, c)
+	}
 	for _, r := range s.Requests {
 		require.Equal(w.t, r.Offset, r.send(w, c), "%+v", r)
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/store/bucket/s3"
 	"github.com/logd-io/logd/internal/replica/store/bucket/s3/s3test"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -39,7 +40,7 @@ const (
 // writeSample makes a sample with the current programs.
 func writeSample(t *testing.T, archive string) {
 	w := prepareManaged(t)
-	s := w.fillWithSample(bin)
+	s := w.fillWithSample(bin, entry.NewestFormat)
 	n := w.Nodes[0]
 	require.Positive(t, w.gauge(n.Admin, "logd_packs_unpacked_bytes"))
 
@@ -75,9 +76,10 @@ func writeSample(t *testing.T, archive string) {
 	writeArchive(t, archive, dir)
 }
 
-// fillWithSample starts a world of prepareManaged, writes a sample's state, and reads it back. Commands come from that folder.
-func (w *world) fillWithSample(programs string) *sample {
-	s := &sampleWriter{sample: sample{dir: w.t.TempDir()}, programs: programs, w: w, c: w.startWithClient()}
+// fillWithSample starts a world of prepareManaged, writes a sample's state, and reads it back. Commands come from that folder,
+// and the sample needs no later format than the given one.
+func (w *world) fillWithSample(programs string, format int) *sample {
+	s := &sampleWriter{sample: sample{dir: w.t.TempDir()}, programs: programs, format: format, w: w, c: w.startWithClient()}
 	s.writeBlobs()
 	s.writeTopics("early.")
 	ofNodes := filepath.Dir(w.Nodes[0].Path) // a current client cannot erase on a node of v0.5.0
@@ -94,6 +96,7 @@ func (w *world) fillWithSample(programs string) *sample {
 type sampleWriter struct {
 	sample
 	programs string
+	format   int
 	w        *world
 	c        *client.Client
 }
@@ -145,6 +148,9 @@ func (s *sampleWriter) writeTopics(prefix string) {
 	s.writeTrail(prefix + "trail")
 	s.Kafka = append(s.Kafka, s.w.newKafkaCaller().writeTopic(prefix+"kafka"))
 	s.writeFormat5(prefix)
+	if s.format >= entry.Format6 {
+		s.writeFormat6(prefix)
+	}
 }
 
 // writeOrders makes a trimmed topic with a cursor.

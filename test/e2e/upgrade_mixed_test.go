@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/kafkabatch"
 	"github.com/logd-io/logd/internal/testutil/txntest"
@@ -78,7 +79,7 @@ func (w *world) refusalViaProxy(args ...string) string {
 func TestUpgradeLatestProgramsCarryEveryFeature(t *testing.T) {
 	inBothDirections(t, func(m mix) {
 		startedAt := time.Now()
-		s := m.fillWithSample(m.programs)
+		s := m.fillWithSample(m.programs, entry.Format5)
 		s.requireKafkaSessions(m.world, startedAt)
 		m.admin(m.programs, "backup", "-o", filepath.Join(s.dir, sampleBackup))
 
