@@ -4,7 +4,10 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"testing"
 	"time"
+
+	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/wire/record"
@@ -147,6 +150,26 @@ func heldReaders(w *world, t *topic, detour func() bool) {
 	w.elect()
 	w.sleep(4 * time.Second)
 	w.scan(t.base())
+}
+
+// A trim raises the floor of the transaction's partition past records that its readers need in another one.
+func TestANewLeaderHoldsThePartitionsBesideATrimmedOne(t *testing.T) {
+	withOneTopic(t, func(w *world, red *topic) {
+		w.setTopic(red, change{"RetainSize": 4 << 10, "Partitions": 2})
+		beside := w.partitionsOf(red.base())[1]
+		w.begin(red, withValue(keys[0]))
+		for range 4 {
+			w.produce(beside, 2000, 0, "")
+		}
+		w.end(red, true)
+		w.produce(red, 10, 0, "")
+		w.trim(red, red.next())
+		w.stopFor(time.Second)
+		w.sleep(shortWhile)
+		require.Zero(t, beside.lowest)
+		w.sleepUnchecked(startKept + holdSlack)
+		require.NotZero(t, beside.lowest)
+	})
 }
 
 // abortedBytes follows a record by a transaction that is larger than its topic's size.

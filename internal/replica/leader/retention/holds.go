@@ -29,8 +29,8 @@ func (e *Enforcer) noteWaits() {
 	}
 }
 
-// inheritHold holds the floor of t for a new leader, while readers may be catching up after a transaction. The state has no
-// position for them, but they have not fallen below that floor.
+// inheritHold holds all records of t's topic for a new leader, while readers may be catching up after a transaction in t. The state
+// has no position for them. The floor of t is no bound either, since a trim can raise it above their place in other partitions.
 func (e *Enforcer) inheritHold(t *catalog.Topic) {
 	lifetime := e.timeUntil(t.Transactions.CatchUpUntil)
 	if lifetime <= 0 {
@@ -38,7 +38,7 @@ func (e *Enforcer) inheritHold(t *catalog.Topic) {
 	}
 	e.starts.mu.Lock()
 	defer e.starts.mu.Unlock()
-	e.starts.hold(t.Name, t.Floor, lifetime)
+	e.starts.hold(t.Name, 0, lifetime)
 }
 
 // timeUntil returns how long it is until a partition's CatchUpUntil. The bound keeps a wrong clock from stopping retention permanently.
