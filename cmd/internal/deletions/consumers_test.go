@@ -36,7 +36,8 @@ func (w *world) setQueue(t *topic, name string, c change) {
 		}
 		q.isOfReader = q.isOfReader && w.caller == reader
 		next := withDefaults(changed(q.config, c))
-		if (next.RateLimit > 0 || next.Cron != "") && t.config.Partitions > 0 {
+		// Partitions share these settings, and the call names only one.
+		if (next.RateLimit != q.config.RateLimit || next.Cron != q.config.Cron) && t.config.Partitions > 0 {
 			w.violation("not refused", "queue %s/%s has %+v with %v", t.name, name, next, t.config)
 		}
 		w.countChanges("queue", q.config, next)
@@ -244,13 +245,20 @@ func (w *world) rewind(t *topic, q *queue, to uint64) {
 			switch {
 			case offset >= to:
 			case to == t.lowest && to < t.next(): // "A rewind to the topic's lowest offset keeps all"
-				j.reopen(j.record.dueAt)
+				j.rewind()
 			default:
 				j.order(rewound)
 			}
 		}
 		t.restart(q, to)
 	})
+}
+
+// rewind gives a pinned job the due time and the priority of its record again.
+func (j *job) rewind() {
+	j.reopen(j.record.dueAt)
+	j.priority = j.record.priority
+	j.note("rewound")
 }
 
 // rewindToEarliest does what the command and the HTTP API do. It keeps all pinned jobs.
@@ -264,8 +272,7 @@ func (w *world) rewindToEarliest(t *topic, q *queue) {
 		return err
 	}, func() {
 		for _, j := range q.jobs {
-			j.reopen(j.record.dueAt)
-			j.note("rewound to earliest")
+			j.rewind()
 		}
 		t.restart(q, t.lowest)
 	})

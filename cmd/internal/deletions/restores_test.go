@@ -130,8 +130,10 @@ func (w *world) expectRefusal(r *restore, err error) error {
 
 func (t *topic) hasHadRecords() bool { return t.next() > 0 }
 
-// mayResistRestore reports whether a topic is "protected or append-only".
-func (w *world) mayResistRestore(t *topic) bool { return t.config.AppendOnly || w.isProtected(t) }
+// mayResistRestore reports whether a topic is "protected or append-only". A block may have made it so since the last check.
+func (w *world) mayResistRestore(t *topic) bool {
+	return w.isProtected(t) || t.config.AppendOnly || w.isAgreed(func(file *config.Node) bool { return withBlock(t.config, file, t.name).AppendOnly })
+}
 
 func (w *world) mayBeDeclared(t *topic) bool {
 	return w.anyAccepts(w.voters, func(file *config.Node) bool {

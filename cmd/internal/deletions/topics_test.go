@@ -126,7 +126,7 @@ func (w *world) trim(t *topic, before uint64) {
 
 // trimAll follows: "A time or latest trims all partitions". A refusal in one partition must leave the others alone.
 func (w *world) trimAll(name string) {
-	w.call("trim all", name, func(ctx context.Context, cl *client.Client) error {
+	w.call("trim", "all of "+name, func(ctx context.Context, cl *client.Client) error {
 		_, err := cl.Topic(name).TrimTo(ctx, client.BeforeEnd(0))
 		return err
 	}, func() {
