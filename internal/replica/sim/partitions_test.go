@@ -73,6 +73,7 @@ func (w *world) startPartitionClients() {
 	}
 	w.spawn(w.readPartitions)
 	w.spawn(w.loseNewestValues)
+	w.spawn(w.scanWithoutKeys)
 }
 
 // awaitPartitionEvents keeps the clients running until each event that the checks are about has happened.

@@ -29,8 +29,8 @@ func (w *world) await(problem string, hasHappened func(*counts) bool) {
 	}
 }
 
-// keyedWriter returns a function that appends a record to a partition, in a topic with keys that no other client changes.
-func (w *world) keyedWriter(rng *rand.Rand, number uint64, name string, partitions uint32) (*simWriter, func(partition int, text string) bool) {
+// keyedWriter returns a function that appends a record to a partition, in a topic that no other client changes.
+func (w *world) keyedWriter(rng *rand.Rand, number uint64, name string, keys record.KeyMode, partitions uint32) (*simWriter, func(partition int, text string) bool) {
 	p := newWriter(w, rng, number)
 	return p, func(partition int, text string) bool {
 		n := w.leader()
@@ -40,7 +40,7 @@ func (w *world) keyedWriter(rng *rand.Rand, number uint64, name string, partitio
 		if _, err := n.r.Topics().Find(name); err != nil {
 			ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 			defer cancel()
-			config := record.TopicConfig{Keys: record.KeysNewest, TombstoneAge: simTombstoneAge, Partitions: record.PartitionsField(partitions)}
+			config := record.TopicConfig{Keys: keys, TombstoneAge: simTombstoneAge, Partitions: record.PartitionsField(partitions)}
 			_ = n.r.CreateTopic(ctx, name, config, 0) // the model checks the entry
 			return false
 		}
@@ -52,7 +52,7 @@ func (w *world) keyedWriter(rng *rand.Rand, number uint64, name string, partitio
 
 // letTombstonesExpire deletes, writes and reads a key.
 func (w *world) letTombstonesExpire(rng *rand.Rand) {
-	p, write := w.keyedWriter(rng, 50, simExpiring, 1)
+	p, write := w.keyedWriter(rng, 50, simExpiring, record.KeysNewest, 1)
 	for w.pause(time.Second) {
 		write(0, string(record.Tombstone([]byte("k"), int64(p.unique()))))
 		write(0, keyedRecord("k", p.text()))
@@ -65,7 +65,7 @@ func (w *world) letTombstonesExpire(rng *rand.Rand) {
 // loseNewestValues writes a key to two partitions, trims the newer value, and reads the key.
 func (w *world) loseNewestValues(rng *rand.Rand) {
 	const name = "doubted"
-	p, write := w.keyedWriter(rng, 51, name, 2)
+	p, write := w.keyedWriter(rng, 51, name, record.KeysNewest, 2)
 	for w.pause(time.Second) {
 		key := randomKey(rng)
 		n := w.leader()
@@ -78,6 +78,23 @@ func (w *world) loseNewestValues(rng *rand.Rand) {
 		cancel()
 		if r := w.newReader(n, name); err == nil && r != nil {
 			r.readNewestOfAll(key)
+		}
+	}
+}
+
+// scanWithoutKeys writes a key to two partitions of a topic without keys, and searches for it. The other topics with partitions
+// soon get keys, and keep them.
+func (w *world) scanWithoutKeys(rng *rand.Rand) {
+	const name = "scanned"
+	p, write := w.keyedWriter(rng, 52, name, record.NoKeys, 2)
+	for w.pause(time.Second) {
+		key := randomKey(rng)
+		n := w.leader()
+		if n == nil || !write(0, keyedRecord(key, p.text())) || !write(1, keyedRecord(key, p.text())) {
+			continue
+		}
+		if r := w.newReader(n, name); r != nil {
+			r.scanForKey(key)
 		}
 	}
 }
