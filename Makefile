@@ -546,19 +546,17 @@ supply-check: $(TOOLS)/supply.stamp sbom ## check the modules against go.sum, an
 		echo "docs/dependencies.md does not match the modules: run make gen" >&2; exit 1; \
 	fi
 
-# go list -export compiles, and links nothing. The order is that in which .ci/run needs the results.
-precompile: ## fill the build cache for test-system, test-deploy, test-kafka-quick, lint and test-race-short
-	@$(GO) list -C tools/test -export tool >/dev/null
+# go list -export compiles, and links nothing.
+precompile: ## fill the build cache for test-kafka-quick, lint and lint-scripts
 	@set -eu; for module in test/e2e/browser test/deploy test/bench; do \
 		$(GO) list -C "$$module" -export -test ./... >/dev/null; \
 	done
 	@$(MAKE) -s kafka-clients $(LINT) $(SCRIPT_TOOLS)/installed
-	@CGO_ENABLED=1 $(GO) list -race -export -test $(CONCURRENT) >/dev/null
 
 ci: ## run .ci/run without installing anything
 	.ci/run --no-install
 
-release-check: ## run the slow checks that a release must pass besides .ci/run: packages, builds, planted bugs, races (STAGES)
+release-check: ## run the slow checks that a release must pass besides .ci/run: simulations, system tests, upgrades, packages, races (STAGES)
 	.ci/run --release $(STAGES)
 
 clean: ## remove bin

@@ -16,7 +16,7 @@ concurrency:
 jobs:
   ci:
     runs-on: ubuntu-latest
-    # .ci/run uses the names of Debian's packages. The system tests create network namespaces and mount file systems.
+    # .ci/run uses the names of Debian's packages. It runs the tests in network namespaces.
     container:
       image: golang:1.27-bookworm
       options: --privileged --init
@@ -24,7 +24,6 @@ jobs:
     steps:
       - uses: actions/checkout@v7
         with:
-          fetch-depth: 0 # make upgrade builds earlier releases from the history
           persist-credentials: false
       - uses: actions/setup-python@v7
         with:
