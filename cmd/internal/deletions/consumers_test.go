@@ -2,6 +2,7 @@ package deletions
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -301,6 +302,7 @@ func (t *topic) moveCursor(name string, to uint64, isByGroup bool) {
 	c := &cursor{next: to, keys: map[string]*item{}, isFromGroup: isByGroup, isMovedByGroup: isByGroup}
 	if old := t.cursors[name]; old != nil {
 		c.isFromGroup = old.isFromGroup
+		c.mayBeStopped = old.mayBeStopped && isByGroup
 	}
 	t.cursors[name] = c
 }
@@ -324,7 +326,13 @@ func (w *world) readCursor(t *topic, name string) {
 	}
 	w.call("read cursor", t.name+"/"+name, func(ctx context.Context, cl *client.Client) error {
 		res, err := cl.Topic(t.shown).Cursor(name).Next(ctx, "", 0)
-		if apierr.ReasonOf(err) == apierr.ReasonTombstonesMissed && len(filter(t.records, func(r *item) bool { return r.isTombstone })) == 0 {
+		info, _ := apierr.From(err)
+		missed, hasMissed := errors.AsType[apierr.TombstonesMissed](info.Err())
+		w.countIf("cursor stopped by a restore", c.isStopped)
+		if missed.IsRestored && !c.mayBeStopped || c.isStopped && err == nil {
+			w.violation("wrong stop", "%s/%s after a restore: %v", t.name, name, err)
+		}
+		if hasMissed && !missed.IsRestored && len(filter(t.records, func(r *item) bool { return r.isTombstone })) == 0 {
 			w.violation("wrong cursor", "%s/%s: %v", t.name, name, err)
 		}
 		if err != nil {

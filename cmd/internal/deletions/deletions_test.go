@@ -85,7 +85,7 @@ func wanted() (names []string) {
 		"null value with keys ":   modes,
 		"empty key with keys ":    modes,
 		"protection from ":        forbiddenCalls,
-		"":                        {"tick", "duplicate", "offset of a transaction", "superseded offset", "range beside a transaction", "urgent delivery", "urgent redelivery", "limited delivery", "letter redriven in place", "letter left out", "wrong clock", "doubtful key", "replaced value left out", "renewed tombstone", "tombstone for another partition", "large record", "compressed batch", "frame of a proxy", "erasure in a restore", "gap in a restore", "gap in an import", "gap in a promotion", "erasure in a copy"},
+		"":                        {"tick", "duplicate", "offset of a transaction", "superseded offset", "range beside a transaction", "urgent delivery", "urgent redelivery", "limited delivery", "letter redriven in place", "letter left out", "wrong clock", "doubtful key", "replaced value left out", "renewed tombstone", "tombstone for another partition", "large record", "compressed batch", "frame of a proxy", "erasure in a restore", "cursor stopped by a restore", "gap in a restore", "gap in an import", "gap in a promotion", "erasure in a copy"},
 		"refusal of restore for ": {"records", "an erasure", "the cluster's size"},
 		"call ": {
 			"delete topic", "delete queue", "delete cursor", "read cursor", "erase key", "pack", "compact", "run", "purge by age", "rewind to earliest",

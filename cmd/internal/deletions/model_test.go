@@ -142,6 +142,8 @@ type cursor struct {
 	isMovedByGroup bool // and no native call has moved it since
 	mayHaveMoved   bool // a native reader has committed without a record
 	isOrdered      bool // its group has just been deleted
+	mayBeStopped   bool // by a restore, until it is rewound
+	isStopped      bool // certainly
 }
 
 // fate says whether a record or a job may go, or must.

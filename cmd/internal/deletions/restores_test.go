@@ -18,6 +18,7 @@ import (
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/clients/cli"
 	"github.com/logd-io/logd/internal/replica/export"
+	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
@@ -181,6 +182,7 @@ func (w *world) noteRestore(r *restore) {
 		w.counts["erasure in a restore"]++
 		w.erasedAt[r.target()] = time.Now()
 	}
+	replaced := maps.Clone(w.topics)
 	for _, t := range w.withLetters(r.target()) {
 		if t.hasHadRecords() {
 			w.checkRemovable(t)
@@ -197,6 +199,7 @@ func (w *world) noteRestore(r *restore) {
 		if seen[t.name] == nil {
 			w.violation("deleted without a cause", "the restore of %s has left out %s", r.name, t.name)
 		}
+		w.noteStoppedCursors(t, replaced[t.name], seen[t.name])
 		t.id = seen[t.name].Id
 		t.noteReturn(r)
 		t.noteFirstTrusted(seen[t.name])
@@ -268,6 +271,27 @@ func (t *topic) noteReturn(r *restore) {
 		for _, j := range q.jobs {
 			j.note("restored")
 		}
+	}
+}
+
+// noteStoppedCursors follows: "If a topic with keys has lost records, its cursors then get TOMBSTONES_MISSED until you rewind them."
+// That includes those of the replaced partition, which may be nil.
+func (m *model) noteStoppedCursors(t, replaced *topic, s *seenTopic) {
+	for _, c := range t.cursors { // a backup keeps no stop
+		c.mayBeStopped = t.config.Keys != record.NoKeys
+		c.isStopped = false
+	}
+	if t.config.Keys == record.NoKeys || replaced == nil {
+		return
+	}
+	for name := range replaced.cursors {
+		if _, exists := s.cursors[name]; exists && t.cursors[name] == nil {
+			t.cursors[name] = &cursor{keys: map[string]*item{}, mayBeStopped: true}
+		}
+	}
+	hasLostRecords := replaced.id == t.id && len(filter(replaced.readable(), func(r *item) bool { return r.offset >= t.next() })) > 0
+	for _, c := range t.cursors {
+		c.isStopped = m.format >= entry.Format6 && hasLostRecords && !c.isMovedByGroup && !strings.HasSuffix(t.name, record.DeadSuffix)
 	}
 }
 
@@ -345,6 +369,24 @@ func undoneDeletion(w *world, t *topic, detour func() bool) {
 	w.work(t, t.queues[q.name], ack, giveUp)
 	w.redrive(t, t.queues[q.name])
 	w.readCursor(t, "one")
+}
+
+// undoneValues replaces a topic with keys whose cursors, an old and a young one, may have read later values.
+func undoneValues(w *world, t *topic, _ func() bool) {
+	w.setTopic(t, change{"Keys": record.KeysHistory})
+	w.produceSome(t, 0)
+	w.rewindCursor(t, "one", 0)
+	w.backUp(t)
+	w.produceSome(t, 0)
+	w.rewindCursor(t, "two", t.next())
+	w.restore(restore{savedTopic: w.backups[t.name], replaces: true, listsErasures: true})
+	t = w.topics[t.name]
+	for _, name := range []string{"one", "two"} {
+		require.Contains(w.t, t.cursors, name)
+		w.readCursor(t, name)
+		w.rewindCursor(t, name, t.lowest)
+		w.readCursor(t, name)
+	}
 }
 
 // crowdedRestore restores a topic beside a neighbour, with which it would exceed the cluster's size.

@@ -18,7 +18,7 @@ var stories = []func(w *world, t *topic, detour func() bool){
 	groupCleanup, uniqueJobs, forgottenJobs, returningJobs, replayedTopic, lateCompaction, changingCompression, waitingTransactions,
 	heldReaders, abortedBytes, pendingOffsets,
 	jobsUnderTheCluster, jobsUnderTheirAge, undoneDeletion, crowdedRestore, sharedKeys,
-	sharedRequestIDs, claimedConsumers, readersQueue, mirroredTopic, importedTopic,
+	sharedRequestIDs, claimedConsumers, readersQueue, mirroredTopic, importedTopic, undoneValues,
 }
 
 // tell runs a story on a new topic, and then random steps.

@@ -86,9 +86,14 @@ func TestACursorStopsIfItsReaderMayKeepLostValues(t *testing.T) {
 		meanwhile func(topic string)
 		stops     bool
 	}{
-		"lost":         {client.TopicSettings{Keys: newest}, lose, true},
-		"spread":       {client.TopicSettings{Keys: newest, Partitions: new(uint32(2))}, lose, true},
-		"deleted":      {client.TopicSettings{Keys: newest}, func(topic string) { lose(topic); s.delete(topic) }, true},
+		"lost":    {client.TopicSettings{Keys: newest}, lose, true},
+		"spread":  {client.TopicSettings{Keys: newest, Partitions: new(uint32(2))}, lose, true},
+		"deleted": {client.TopicSettings{Keys: newest}, func(topic string) { lose(topic); s.delete(topic) }, true},
+		"recreated": {client.TopicSettings{Keys: newest}, func(topic string) {
+			s.delete(topic)
+			s.create(topic, client.TopicSettings{Keys: newest})
+			s.produce(topic, "gus")
+		}, true},
 		"nothing-lost": {client.TopicSettings{Keys: newest}, s.delete, false},
 		"no-keys":      {client.TopicSettings{}, lose, false},
 	} {
@@ -102,19 +107,56 @@ func TestACursorStopsIfItsReaderMayKeepLostValues(t *testing.T) {
 		result := s.mustRestore(file, Options{Topic: topic, Replace: true})
 		require.Equal(t, c.settings.Keys != nil, strings.Contains(result.Plan.String(), "TOMBSTONES_MISSED"), topic)
 
-		if c.stops {
-			for way, err := range s.readCursor(topic) {
-				info, _ := apierr.From(err)
-				missed, _ := errors.AsType[apierr.TombstonesMissed](info.Err())
-				require.True(t, missed.IsRestored, "%s, %s: %v", topic, way, err)
-			}
-			_, err = cursor.RewindTo(s.ctx, client.Bound{})
-			require.NoError(t, err)
-		}
-		for way, err := range s.readCursor(topic) {
-			require.NoError(t, err, "%s, %s", topic, way)
-		}
+		s.requireStop(topic, c.stops)
 	}
+}
+
+// requireStop checks whether the cursor "cache" is stopped, and that it can be read at the latest after a rewind.
+func (s *site) requireStop(topic string, stops bool) {
+	if stops {
+		for way, err := range s.readCursor(topic) {
+			info, _ := apierr.From(err)
+			missed, _ := errors.AsType[apierr.TombstonesMissed](info.Err())
+			require.True(s.t, missed.IsRestored, "%s, %s: %v", topic, way, err)
+		}
+		_, err := s.proxy.Topic(topic).Cursor("cache").RewindTo(s.ctx, client.Bound{})
+		require.NoError(s.t, err)
+	}
+	for way, err := range s.readCursor(topic) {
+		require.NoError(s.t, err, "%s, %s", topic, way)
+	}
+}
+
+func TestACursorThatIsYoungerThanTheBackupStopsToo(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, 1, nil)
+	for topic, c := range map[string]struct {
+		partitions uint32
+		lost       []string
+	}{"one": {1, []string{"cy"}}, "two": {2, []string{"cy", "dee", "eve", "fay"}}, "nothing-lost": {1, nil}} {
+		s.create(topic, client.TopicSettings{Keys: new(logv1.KeyMode_KEY_MODE_NEWEST), Partitions: &c.partitions})
+		s.produce(topic, "ann", "bob", "cy", "dee", "eve", "fay")
+		file := s.backup()
+		s.produce(topic, c.lost...)
+		_, err := s.proxy.Topic(topic).Cursor("cache").RewindTo(s.ctx, client.BeforeEnd(0))
+		require.NoError(t, err)
+		result := s.mustRestore(file, Options{Topic: topic, Replace: true})
+		require.Contains(t, result.Plan.String(), "TOMBSTONES_MISSED", topic)
+		s.requireStop(topic, c.lost != nil)
+	}
+}
+
+func TestACursorStopsIfABackupOfAnotherClusterReplacesItsTopic(t *testing.T) {
+	t.Parallel()
+	s, other := startSite(t, 1, nil), startSite(t, 1, nil)
+	for _, site := range []*site{s, other} {
+		site.create("orders", client.TopicSettings{Keys: new(logv1.KeyMode_KEY_MODE_NEWEST)})
+		site.produce("orders", "ann", "bob")
+	}
+	_, err := s.proxy.Topic("orders").Cursor("cache").Rewind(s.ctx, 2)
+	require.NoError(t, err)
+	s.mustRestore(other.backup(), Options{Replace: true})
+	s.requireStop("orders", true)
 }
 
 func TestACursorStopsIfARestoreHasDroppedAPartitionWithKeys(t *testing.T) {

@@ -158,6 +158,11 @@ func (j *job) clear(ctx context.Context) error {
 			return fmt.Errorf("back up the present topic: %w", cli.Explain(err))
 		}
 	}
+	if slices.ContainsFunc(topics, func(t *presentTopic) bool { return t.name == j.name() && t.isWritten }) {
+		if err := j.keepNewerCursors(ctx, d); err != nil {
+			return err
+		}
+	}
 	for _, t := range topics {
 		if t.obstacle != "" {
 			continue

@@ -2,6 +2,7 @@ package topicrestore
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/logd-io/logd/internal/base/syntax"
@@ -77,12 +78,13 @@ func (p *Plan) warnings() (all []string) {
 	if p.SourceCluster != p.Cluster {
 		add("The source is from cluster %s, whose erasures this cluster cannot check.", p.SourceCluster)
 	}
+	replacesConsumers := slices.ContainsFunc(p.Replaces, func(t ReplacedTopic) bool { return t.Name == p.Topic && t.Consumers > 0 })
+	if p.Returns[0].HasKeys && (replacesConsumers || len(p.Cursors) > 0 && p.Topic == p.SourceTopic) {
+		add("If later records are lost, the cursors get TOMBSTONES_MISSED until you rewind them, since their readers may keep the lost values.")
+	}
 	if p.Topic != p.SourceTopic {
 		add("Later erasures in %s do not reach %s.", p.SourceTopic, p.Topic)
 		return all
-	}
-	if len(p.Cursors) > 0 && p.Returns[0].HasKeys {
-		add("If later records are lost, the cursors get TOMBSTONES_MISSED until you rewind them, since their readers may keep the lost values.")
 	}
 	return append(all,
 		"Consumers repeat their work since then, and its outputs stay in other topics: exactly-once does not span a restore.",

@@ -83,7 +83,12 @@ func (m *Machine) succeed(t *Topic, c *entry.MirrorChange, result *Result) {
 		next = max(next, record.AfterJump(t.Next, c.JumpTo))
 	}
 	m.skipTo(t, next, result)
-	if c.Restore.IsOwn && isKnown && t.HasKeys() && s.hasLostRecords(s.byID.Get(t.ID), former) {
+	// Only the ends of its own predecessors can show that readers have got nothing else under this name.
+	mayLackRecords := c.Restore.IsOwn || former != nil && former.next > 0
+	if c.Restore.IsOwn && isKnown {
+		mayLackRecords = s.hasLostRecords(s.byID.Get(t.ID), former)
+	}
+	if mayLackRecords && t.HasKeys() {
 		s.stopCursors(t.Name, result)
 	}
 }
