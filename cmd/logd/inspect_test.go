@@ -40,6 +40,7 @@ func runNode(t *testing.T, dataDir string, cluster string, voters []string, use 
 	r, err := replica.Open(replica.Config{
 		ID: id, FS: vfs.OS{}, Dir: filepath.Join(dataDir, datadir.Subdir), SegmentBytes: 1 << 20, CheckpointBytes: 2 << 20, Heartbeat: 100 * time.Millisecond, ScrubRate: 1 << 20,
 		FirstFormat: replica.Format,
+		IsPassive:   true, // so the log ends with the test's last entry, however slow the machine is
 		Dial:        func(context.Context, string) (net.Conn, error) { return nil, errors.New("alone") },
 	})
 	require.NoError(t, err)
