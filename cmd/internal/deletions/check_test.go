@@ -70,6 +70,7 @@ func (w *world) noteElection() {
 		w.electedAt = time.Now()
 		w.leaders = w.voters
 		w.forgetHolds()
+		w.forgetEmptyStarts()
 		w.calmSince = time.Now()
 		w.equalSince = time.Now()
 	}

@@ -24,6 +24,8 @@ type reportedStart struct {
 	format int // of the cluster at that time
 	// isNoted says that the cluster may know of a report for the topic. Only partition 0 has it.
 	isNoted bool
+	// mayBeLost says that an election in format 5 has found the partition empty.
+	mayBeLost bool
 
 	assumedAt time.Time // when a new leader may have assumed one
 }
@@ -57,13 +59,21 @@ func (w *world) listStart(t *topic) {
 		t.start.offset = start
 		t.start.at = began
 		t.start.format = w.format
+		t.start.mayBeLost = false
 	})
 }
 
 // isPromised reports whether retention must spare a record, also after an election. Format 6 knows nothing of earlier reports.
 func (m *model) isPromised(t *topic, r *item) bool {
 	isKnown := t.start.format == m.format || m.electedAt.Before(t.start.at) && len(m.leaders) == 1
-	return r.offset >= t.start.offset && time.Since(t.start.at) < startKept && isKnown
+	return r.offset >= t.start.offset && time.Since(t.start.at) < startKept && isKnown && !t.start.mayBeLost
+}
+
+// forgetEmptyStarts follows an election. In format 5, "all partitions with records wait".
+func (m *model) forgetEmptyStarts() {
+	for _, t := range m.topics {
+		t.start.mayBeLost = t.start.mayBeLost || m.format < entry.Format6 && len(t.readable()) == 0
+	}
 }
 
 // mayKeepStart reports whether retention may be waiting for a reader.
