@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/config"
@@ -115,7 +116,9 @@ func TestCursorAndQueueCommands(t *testing.T) {
 	user.ok("produce -topic t a b c d")
 	user.run("consume resumes at the cursor, and rewind moves the cursor", func(t *testing.T, s shell) {
 		require.Equal(t, "a\n", s.ok("consume -topic t -cursor c -n 1"))
-		require.Regexp(t, `\nt +c +1 +3 +\w+ +false\n`, s.ok("cursor list"))
+		require.EventuallyWithT(t, func(t *assert.CollectT) { // the leader notices the stream's end a moment later
+			assert.Regexp(t, `\nt +c +1 +3 +\w+ +false\n`, s.ok("cursor list"))
+		}, testTimeout, 10*time.Millisecond)
 		require.Equal(t, "1\tb\n", s.ok("consume -topic t -cursor c -f -n 1 -offsets"))
 		require.Equal(t, "c\nd\n", s.ok("consume -topic t -cursor c"))
 		require.Empty(t, s.ok("consume -topic t -cursor c"))
