@@ -79,10 +79,10 @@ func (b *bench) jetStream(ctx context.Context, c *cluster) target {
 			return 0, err
 		},
 		stream: func(ctx context.Context, size int, more func(int) bool) (int, error) {
-			record := make([]byte, size)
+			records := noise(size)
 			sent := 0
 			for ; more(sent); sent++ {
-				if _, err := clients[0].PublishAsync(subject, record, jetstream.WithStallWait(10*time.Second)); err != nil {
+				if _, err := clients[0].PublishAsync(subject, records.At(sent), jetstream.WithStallWait(10*time.Second)); err != nil {
 					return 0, err
 				}
 			}

@@ -53,7 +53,7 @@ type target struct {
 	write func(ctx context.Context, client int, record []byte) (offset uint64, err error)
 	// get returns a record that a client has written. Without get, the offsets of write are ignored.
 	get func(ctx context.Context, client int, offset uint64) ([]byte, error)
-	// stream writes while more returns true, with at most client.DefaultWindow records in flight.
+	// stream writes random records while more returns true, with at most client.DefaultWindow records in flight.
 	stream func(ctx context.Context, size int, more func(sent int) bool) (acked int, err error)
 	// read passes records to more in order, until that returns false.
 	read func(ctx context.Context, from uint64, more func(record []byte) bool) error

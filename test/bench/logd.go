@@ -85,7 +85,7 @@ func (b *bench) logd(ctx context.Context, c *cluster, r route, name string, vers
 			return resp.GetRecord().GetValue(), err
 		},
 		stream: func(ctx context.Context, size int, more func(int) bool) (int, error) {
-			return work.ProduceWhile(ctx, r.firstTopic(first), client.DefaultWindow, zeros(size).At, more)
+			return work.ProduceWhile(ctx, r.firstTopic(first), client.DefaultWindow, noise(size).At, more)
 		},
 		read: func(ctx context.Context, from uint64, more func([]byte) bool) error {
 			// gRPC chooses a connection's flow-control window partly by chance, and the rate depends on it. So each

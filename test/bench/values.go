@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"hash/maphash"
+	"sync"
 
 	"github.com/logd-io/logd/test/bench/internal/work"
 )
@@ -36,9 +37,16 @@ func valuesOf(shape work.Shape) values { return values{work.NewValues(shape)} }
 // newValues returns JSON.
 func newValues(size int) values { return valuesOf(work.Shape{Kind: work.JSON, Size: size}) }
 
-// zeros returns records that take no time to make.
-func zeros(size int) values {
-	return values{work.Values{Shape: work.Shape{Size: size}, Data: make([]byte, size)}}
+// noises keeps the results of noise by size, so that only a warm-up pays for making them.
+var noises sync.Map
+
+// noise returns random records. A proxy compresses large batches, so other records would not reach the nodes in their full size.
+func noise(size int) values {
+	v, ok := noises.Load(size)
+	if !ok {
+		v, _ = noises.LoadOrStore(size, valuesOf(work.Shape{Kind: work.Random, Size: size}))
+	}
+	return v.(values)
 }
 
 func (v values) canShrink() bool { return v.Kind != work.Random }
