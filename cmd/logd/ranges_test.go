@@ -190,3 +190,20 @@ func TestAnErasureByKeyDoesNotWaitForATransaction(t *testing.T) {
 		})
 	}
 }
+
+func TestAnErasedKeyStaysDeletedWhenATransactionAbortsItsTombstone(t *testing.T) {
+	t.Parallel()
+	r := startRangeCluster(t, "-keys newest")
+	txntest.New(t, r.brokers, "shop").Write(inBoth("ann", "secret")...).Commit()
+	tombstones := inBoth("ann", "")
+	for _, tombstone := range tombstones {
+		tombstone.Value = nil
+	}
+	till := txntest.New(t, r.brokers, "till").Write(tombstones...)
+	r.admin.ok("erase -yes -topic one -key ann")
+	r.admin.ok("erase -yes -topic two -key ann")
+	till.Abort()
+	for _, topic := range []string{"one", "two"} {
+		require.Contains(t, r.ok("consume -format json -from -1 -topic "+topic), `"tombstone":true`, "readers learn of the deletion")
+	}
+}

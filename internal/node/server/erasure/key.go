@@ -19,6 +19,7 @@ type keyState struct {
 	hasRecords   bool   // a search has found something to erase
 	recordEnd    uint64 // the offset after the newest record to erase
 	tombstoneEnd uint64 // the offset after the newest tombstone
+	deletedEnd   uint64 // the same, without those of open transactions, which an abort would take back
 	cut          uint64 // the offset of the tombstone that this erasure has appended; for this key, it replaces topic.cut
 	refusal      error  // why the topic has taken no tombstone
 }
@@ -47,7 +48,10 @@ func (s *keyStates) of(key []byte) *keyState {
 	return k
 }
 
-func (s *keyStates) noteTombstone(k *keyState, offset uint64) {
+func (s *keyStates) noteTombstone(k *keyState, offset uint64, isOpen bool) {
+	if !isOpen {
+		k.deletedEnd = max(k.deletedEnd, offset+1)
+	}
 	s.tombstones = offsets.Extend(s.tombstones, offset)
 	k.tombstoneEnd = max(k.tombstoneEnd, offset+1)
 	if s.newest == nil || k.tombstoneEnd > s.newest.tombstoneEnd {
@@ -65,7 +69,7 @@ func (t *topic) cutOf(key []byte) uint64 {
 
 // needsTombstone is false for a key that is absent or deleted: a tombstone would only store it for longer.
 func (t *topic) needsTombstone(k *keyState) bool {
-	return t.info.HasKeys() && k.recordEnd > max(k.tombstoneEnd, t.lowest)
+	return t.info.HasKeys() && k.recordEnd > max(k.deletedEnd, t.lowest)
 }
 
 // hasStuckTombstone reports whether a key is deleted, but its tombstone would stay until the partition gets another record.
@@ -82,7 +86,7 @@ func (p *partitionPlan) searchKeys(ctx context.Context, level int) error {
 		k := t.keys.of(key)
 		isSelected := r.offset < t.cutOf(key)
 		if record.IsTombstone(r.data) {
-			t.keys.noteTombstone(k, r.offset)
+			t.keys.noteTombstone(k, r.offset, t.info.Transactions.Open.Has(record.Offset(r.offset)))
 			isSelected = isSelected && r.hasHeaders() // an erasure removes them, and leaves the tombstone
 		} else if isSelected || p.isCopy(level, key, r) {
 			isSelected = true
@@ -167,7 +171,7 @@ func (p *partitionPlan) deleteKey(ctx context.Context, t *topic, k *keyState) {
 	offset, err := p.leader.DeleteKey(ctx, t.Partition, k.key)
 	k.refusal = err
 	if err == nil {
-		t.keys.noteTombstone(k, offset)
+		t.keys.noteTombstone(k, offset, false)
 		// The tombstone also deletes what was appended since the search, so the next search must erase that.
 		k.cut = offset
 	}
