@@ -183,7 +183,9 @@ func (w *world) noteRestore(r *restore) {
 		w.erasedAt[r.target()] = time.Now()
 	}
 	replaced := maps.Clone(w.topics)
-	for _, t := range w.withLetters(r.target()) {
+	present := w.withLetters(r.target())
+	mayStay := slices.ContainsFunc(present, w.mayResistRestore)
+	for _, t := range present {
 		if t.hasHadRecords() {
 			w.checkRemovable(t)
 		}
@@ -210,6 +212,12 @@ func (w *world) noteRestore(r *restore) {
 		t.noteNewOffsets(r, seen[t.name])
 		w.checkGap(t, seen[t.name], from, r.ends[t.name])
 		w.topics[t.name] = t
+	}
+	// An unwritten topic that cannot be deleted stays if the backup has nothing to fill it with. So do its queues' dead letters.
+	for _, t := range present {
+		if s := seen[t.name]; mayStay && !t.hasHadRecords() && w.topics[t.name] == nil && s != nil && s.Id == t.id {
+			w.topics[t.name] = t
+		}
 	}
 	// No erased record may return. So the model erases also after -no-erasures, which the command had to refuse.
 	first := w.topics[r.target()]

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/logd-io/logd/cmd/internal/backup"
@@ -39,11 +40,17 @@ type presentTopic struct {
 // presentTopics returns the described topics that are no copies of this restore. A topic precedes its dead letters.
 func (j *job) presentTopics(ctx context.Context, d *description) (sorted []*presentTopic, _ error) {
 	byName := map[string]*presentTopic{}
+	hasQueue := map[string]bool{}
 	for _, row := range d.GetTopics() {
+		name := record.BaseTopic(row.GetName())
+		consumers, err := consumersOf(row)
+		if err != nil {
+			return nil, err
+		}
+		hasQueue[name] = hasQueue[name] || slices.ContainsFunc(consumers, func(c entry.Progress) bool { return c.Queue })
 		if o := row.GetOrigin(); o != nil && !o.GetPromoted() && o.GetClusterId() == j.dir.state.Peer {
 			continue
 		}
-		name := record.BaseTopic(row.GetName())
 		t := byName[name]
 		if t == nil {
 			t = &presentTopic{name: name}
@@ -57,14 +64,19 @@ func (j *job) presentTopics(ctx context.Context, d *description) (sorted []*pres
 			continue
 		}
 		t.id = row.GetId()
-		var err error
 		t.obstacle, err = j.obstacleOf(ctx, row)
 		if err != nil {
 			return nil, err
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(byName)) {
-		sorted = append(sorted, byName[name])
+		t := byName[name]
+		source, isLetters := strings.CutSuffix(name, record.DeadSuffix)
+		sourceStays := byName[source] == nil || byName[source].obstacle != "" // nil: it is a copy already
+		if t.obstacle == "" && isLetters && hasQueue[source] && sourceStays {
+			t.obstacle = fmt.Sprintf("takes the dead letters of a queue of topic %q: delete that queue", source)
+		}
+		sorted = append(sorted, t)
 	}
 	return sorted, nil
 }

@@ -418,3 +418,33 @@ func TestRetentionSparesATopicUntilItsRestoreEnds(t *testing.T) {
 	})})
 	awaitExpiry("orders")
 }
+
+// Workers may have started before the restore. Their queue keeps its topic of dead letters from being deleted.
+func TestAnAppendOnlyTopicWithAQueueIsFilledInPlace(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, 1, nil)
+	s.produce("plain", "ann")
+	s.produce("orders", "ann", "bob")
+	s.giveUp("orders")
+	file := s.backup()
+	startWorkers := func(topic string) {
+		s.create(topic, client.TopicSettings{AppendOnly: new(true)})
+		_, err := s.proxy.Topic(topic).Queue("early").Ensure(s.ctx, &logv1.QueueSettings{})
+		require.NoError(t, err)
+		require.Len(t, s.contents(topic).Topics, 2, "the queue has created the topic of its dead letters")
+	}
+
+	for source, name := range map[string]string{"orders": "vault", "plain": "safe"} {
+		startWorkers(name)
+		s.mustRestore(file, Options{Topic: source, As: name})
+		want, got := s.contents(source), s.contents(name)
+		require.Equal(t, want.Records[source], got.Records[name])
+		require.Len(t, got.Records[name+".dead"], len(want.Records[source+".dead"]))
+		s.produce(name, "cy")
+	}
+
+	// These letters are of an earlier topic of that name.
+	s.produce("reused.dead", "old")
+	startWorkers("reused")
+	s.requireRefused(file, Options{As: "reused", Replace: true}, `"reused.dead" cannot be replaced, since it takes the dead letters of a queue`)
+}
