@@ -128,10 +128,16 @@ func (w *world) noteKafkaSettings(first *topic, next record.TopicConfig, given p
 		w.violation("not refused", "topic %s went from %v to %v by %v", first.name, first.config, next, given)
 	}
 	isInherited := w.sparesJobs() && next.RetainAge != first.config.RetainAge && next.RetainAge != forever && given.expectsDefaultAge()
+	span := w.segmentSpan(first)
 	for _, t := range w.partitionsOf(first.name) {
 		t.configure(next)
 	}
 	first.given = given
+	if w.segmentSpan(first) > span {
+		for _, t := range w.partitionsOf(first.name) {
+			t.sparedFrom = t.next()
+		}
+	}
 	if isInherited {
 		first.inheritedAge = next.RetainAge
 	} else if given[retentionMs] != reset {

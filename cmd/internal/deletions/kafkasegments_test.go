@@ -50,10 +50,10 @@ func (m *model) mayBeActive(t *topic, r *item) bool {
 	return t.records[t.next()-1].appendedAt.Sub(r.appendedAt) <= span+span/8+checkInterval
 }
 
-// isActive reports whether r certainly is among them. An erasure ends that, and so does an earlier compaction with a history.
+// isActive reports whether r certainly is among them. An erasure ends that, and so does an earlier compaction with other settings.
 func (m *model) isActive(t *topic, r *item) bool {
 	span := m.segmentSpan(t)
-	if span == 0 || r.offset < t.compactedFrom || !r.appendedAt.After(m.erasedAt[t.base()]) || !r.restoredAt.IsZero() {
+	if span == 0 || r.offset < max(t.compactedFrom, t.sparedFrom) || !r.appendedAt.After(m.erasedAt[t.base()]) || !r.restoredAt.IsZero() {
 		return false
 	}
 	last := t.records[t.next()-1]

@@ -59,6 +59,7 @@ type topic struct {
 	forcedTo       uint64 // an erasure has asked for the compaction of the records below it
 	erasedTo       uint64 // the end when an erasure may last have named the last record
 	compactedFrom  uint64 // the end when null values may last have become tombstones
+	sparedFrom     uint64 // the end when the active segment last grew; a compaction may have begun with the records before
 	appendOnlyFrom uint64
 	start          reportedStart
 	cuts           cutHistory

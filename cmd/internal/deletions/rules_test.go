@@ -112,7 +112,7 @@ func (m *model) ageOf(t *topic, v view) (time.Duration, cause) {
 
 // mayExpire returns why retention may take a record from plain readers.
 func (m *model) mayExpire(t *topic, r *item, v view) (causes []cause) {
-	isKept := m.keepsUnfinished(t, v.TopicConfig) && !m.mayPass(t, r) || m.awaitsQueue(t, r, v.TopicConfig)
+	isKept := m.keepsUnfinished(t, v.TopicConfig) && !m.mayPass(t, r, v) || m.awaitsQueue(t, r, v.TopicConfig)
 	if isKept && (v.KeepUnfinished || v.RetainSize == 0) || m.isPromised(t, r) || t.isHeld(r) {
 		return nil
 	}
@@ -130,10 +130,10 @@ func (m *model) mayExpire(t *topic, r *item, v view) (causes []cause) {
 
 // mayPass is the rule of keep_unfinished: "Retention stops at the first job that some queue has yet to deliver. A topic
 // without a queue keeps all its records."
-func (m *model) mayPass(t *topic, r *item) bool {
+func (m *model) mayPass(t *topic, r *item, v view) bool {
 	for _, q := range t.queues {
 		j := q.jobs[r.offset]
-		if j == nil || j.ordered != "" {
+		if j == nil || j.ordered != "" || m.mayYield(t, q, j, v) { // a job and its record can go between two checks
 			continue
 		}
 		// If only a block has keep_unfinished, nothing would pin the record.
