@@ -56,12 +56,12 @@ PLANTED      ?=
 OLD_PYTHON   ?= /usr/bin/python3
 # OLD is the release that make upgrade starts from: the latest tag, or RELEASED if there is
 # no tag. docs/ops/upgrade.md gives the commit of each release, so the numbers need no tags.
-RELEASED := v0.5.0
+RELEASED := v0.6.0
 OLD      ?= $(or $(shell git describe --tags --abbrev=0 2>/dev/null),$(RELEASED))
 OLD_BIN  := $(BIN)/old
 # make upgrade-older uses the last release of format 2, and the last one whose programs are too old to work with the current ones.
 BEFORE_PACKS := v0.2.0
-TOO_OLD      := v0.4.0
+TOO_OLD      := v0.5.0
 
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:

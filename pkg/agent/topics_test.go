@@ -216,7 +216,7 @@ func TestTheOperatorSeesAndRaisesAQuota(t *testing.T) {
 	require.ErrorContains(t, create(4), "queues.max_per_principal allows (4)")
 	o.awaitPage("/api/status", `4 of at most 5 queues exist`, `principal \S+ has created 4 of at most 4 queues`)
 	o.awaitPage("/", `(?s)data-key="queues".*>4<.*>5<.*>4<.*has created 4`)
-	o.awaitPage("/metrics", `\nlogd_format 6\n`, `\nlogd_quota_used{kind="queues"} 4\n`, `\nlogd_topics_fullest_share_ratio 1\n`)
+	o.awaitPage("/metrics", `\nlogd_format 7\n`, `\nlogd_quota_used{kind="queues"} 4\n`, `\nlogd_topics_fullest_share_ratio 1\n`)
 
 	o.cfg.Queues, o.cfg.RequestIDs.Age = config.Queues{Max: 10}, time.Hour
 	o.reload()

@@ -28,7 +28,7 @@ func build(t *testing.T) (bin, image string) {
 	bin = t.TempDir()
 	image = filepath.Join(t.TempDir(), "logd.tar")
 	execute(t, "env", "CGO_ENABLED=0", "go", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", bin, repo+"/cmd/...", "./pod")
-	execute(t, "cluster/image.sh", image, bin, "[]", "logd:dev", "registry.example.net/logd:v0.6.0")
+	execute(t, "cluster/image.sh", image, bin, "[]", "logd:dev", "registry.example.net/logd:v0.7.0")
 	return bin, image
 }
 

@@ -54,7 +54,7 @@ func TestSystemALabelAddsASidecarThatEnrols(t *testing.T) {
 	o := &operator{workstation: startCluster(t, bin, image, 1), tool: "helm", enrols: true, page: readPage(t)}
 	defer o.explain()
 
-	o.play("Install with Helm", "image.tag=v0.6.0", "image.tag=v0.6.0,nodes.spread=none,nodes.cpu=50m,gateway.cpu=50m,gateway.replicas=1,enrolment.lifetime=30s")
+	o.play("Install with Helm", "image.tag=v0.7.0", "image.tag=v0.7.0,nodes.spread=none,nodes.cpu=50m,gateway.cpu=50m,gateway.replicas=1,enrolment.lifetime=30s")
 	before := o.containers()
 	o.startLabelledShop()
 	o.refuseNamesake()

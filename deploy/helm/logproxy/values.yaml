@@ -1,6 +1,6 @@
 # Set these below the key logproxy in your chart's values.
 
-image: logd:0.6.0
+image: logd:0.7.0
 
 # The cluster's name, and its nodes' headless Service.
 clusterName: k8s

@@ -13,7 +13,7 @@ import (
 )
 
 // Number is the release that this source is, or leads to. version.sh reads this line.
-const Number = "v0.6.0"
+const Number = "v0.7.0"
 
 // commitDigits is fixed. The length that git chooses depends on the size of the clone, so builds would differ.
 const commitDigits = 8

@@ -30,7 +30,7 @@ func jumpEntries(m *machine.Machine, j entry.Jump) (entries [][]byte) {
 		if m.Format() < entry.FormatTables { // it lacks some limits, and the first leader sets its own
 			limits = importLimits(new(export.Header))
 		}
-		entries = append(entries, entry.SwitchFormat(entry.Format6, limits, time.Now().UnixNano()))
+		entries = append(entries, entry.SwitchFormat(entry.NewestFormat, limits, time.Now().UnixNano()))
 	}
 	return append(entries, entry.AppendGap(j))
 }

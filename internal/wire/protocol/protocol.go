@@ -7,16 +7,17 @@ package protocol
 import (
 	"fmt"
 
+	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
 const (
 	// Current is the number of this release.
-	Current = 6
+	Current = 7
 	// Oldest is the lowest number of a peer that this release works with. A rolling upgrade begins there.
-	Oldest = 5
+	Oldest = 6
 
-	oldestRelease = "v0.5.0"
+	oldestRelease = "v0.6.0"
 )
 
 // Check returns the error of TooOld if number is below Oldest.
@@ -25,6 +26,11 @@ func Check(peer string, number uint32) error {
 		return nil
 	}
 	return TooOld(peer)
+}
+
+// CheckView is Check for the node that has sent a view. A node before protocol 6 sends no number.
+func CheckView(view *nodev1.ClusterView) error {
+	return Check("node "+view.GetNodeId(), view.GetProtocol())
 }
 
 // TooOld returns the one error for a peer from before Oldest. peer names it for a person, such as "node1" or "this proxy".

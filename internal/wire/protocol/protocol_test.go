@@ -18,7 +18,7 @@ func TestOnlyAPeerBeforeTheOldestIsRefused(t *testing.T) {
 		err := protocol.Check("node1", number)
 		require.ErrorAs(t, err, new(apierr.Precondition))
 		require.ErrorContains(t, err, "node1 is too old")
-		require.ErrorContains(t, err, "upgrade it to v0.5.0 first")
+		require.ErrorContains(t, err, "upgrade it to v0.6.0 first")
 	}
 }
 
@@ -27,13 +27,11 @@ func TestAViewShowsANodeThatIsTooOld(t *testing.T) {
 		view     *nodev1.ClusterView
 		isTooOld bool
 	}{
-		"this release":                {&nodev1.ClusterView{Protocol: protocol.Current, Ready: true, Format: 6}, false},
-		"this release, migrating":     {&nodev1.ClusterView{Protocol: protocol.Current, Ready: true, Format: 3}, false},
-		"v0.5.0":                      {&nodev1.ClusterView{Ready: true, Format: 5}, false},
-		"v0.5.0, replaying its log":   {&nodev1.ClusterView{Format: 3}, false},
-		"v0.5.0, in no cluster":       {&nodev1.ClusterView{}, false},
-		"a cluster in format 4":       {&nodev1.ClusterView{Ready: true, Format: 4}, true},
-		"a node that sends no format": {&nodev1.ClusterView{Ready: true}, true},
+		"this release":            {&nodev1.ClusterView{Protocol: protocol.Current, Ready: true, Format: 7}, false},
+		"this release, migrating": {&nodev1.ClusterView{Protocol: protocol.Current, Format: 3}, false},
+		"v0.6.0":                  {&nodev1.ClusterView{Protocol: 6, Ready: true, Format: 6}, false},
+		"v0.5.0":                  {&nodev1.ClusterView{Ready: true, Format: 5}, true},
+		"v0.5.0, in no cluster":   {&nodev1.ClusterView{}, true},
 	} {
 		c.view.NodeId = "n1"
 		var want error

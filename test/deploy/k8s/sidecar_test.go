@@ -71,7 +71,7 @@ func TestTheComponentsAddASidecarToEveryKindOfWorkload(t *testing.T) {
 		require.Equal(t, got, objectNamed[*batchv1.CronJob](t, r, "shop").Spec.JobTemplate.Spec.Template)
 
 		p, sidecar := pod{spec: got.Spec}, got.Spec.InitContainers[0]
-		require.Equal(t, "registry.example.net/logd:v0.6.0", sidecar.Image, "the sidecar starts before other init containers")
+		require.Equal(t, "registry.example.net/logd:v0.7.0", sidecar.Image, "the sidecar starts before other init containers")
 		require.Zero(t, *sidecar.SecurityContext.RunAsGroup, "without fsGroup, only group 0 can read the keys")
 		require.Equal(t, hasGossip, p.load(t, sidecar).proxy.HasGossip())
 		_, hasKey := p.files(t, sidecar, manualSecrets(t, rendered(t, "sidecar")))["/etc/logproxy/secret/gossip.key"]

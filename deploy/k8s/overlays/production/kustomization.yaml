@@ -14,7 +14,7 @@ components:
 images:
   - name: logd
     newName: registry.example.net/logd
-    newTag: v0.6.0
+    newTag: v0.7.0
 # Adds a file to the base configuration. A node reads the files in name order, so this one
 # comes last.
 configMapGenerator:

@@ -24,8 +24,9 @@ const (
 	FormatExtended = 4 // the layouts of format 3, with the fields of needs.go and further rules
 	Format5        = 5 // the same layouts again, with more such fields and rules
 	Format6        = 6 // as format 5, but the null values of formats 3 and 4 can stay values
+	Format7        = 7 // as format 6
 
-	NewestFormat = Format6
+	NewestFormat = Format7
 )
 
 // Limits bound the replicated state.

@@ -57,10 +57,12 @@ func (m *Machine) setLimits(format int, limits entry.Limits, result *Result) {
 	if s.Format < entry.Format5 && format >= entry.Format6 {
 		s.keepCronTicks(result)
 	}
-	if format > s.Format {
+	if previous := s.Format; format > previous {
 		s.Format = format
 		s.Changes++
-		s.switchQueues(result)
+		if previous < entry.Format6 && format >= entry.Format6 {
+			s.switchQueues(result)
+		}
 		s.touchAllQueues()
 	}
 	if format == s.Format {

@@ -2,11 +2,8 @@ package machine
 
 import "github.com/logd-io/logd/internal/replica/state/entry"
 
-// switchQueues follows a rise of the format.
+// switchQueues is the queues' part of the switch from format 5 or lower to a later one. s has the new format already.
 func (s *topics) switchQueues(result *Result) {
-	if s.Format != entry.Format6 {
-		return
-	}
 	for _, name := range s.queues {
 		c := s.consumers.Edit(name)
 		s.noteOldHoles(c)

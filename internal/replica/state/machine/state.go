@@ -98,7 +98,7 @@ func Read(r io.Reader) (*Machine, error) {
 	switch format[0] {
 	case entry.FormatLog, entry.FormatTopics:
 		return readLegacy(r, format[0] == entry.FormatTopics)
-	case entry.FormatTables, entry.FormatExtended, entry.Format5, entry.Format6:
+	case entry.FormatTables, entry.FormatExtended, entry.Format5, entry.Format6, entry.Format7:
 		return readTables(r, int(format[0]))
 	}
 	return nil, fmt.Errorf("%w: version %d", ErrMalformed, format[0])
