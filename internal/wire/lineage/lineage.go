@@ -4,7 +4,7 @@
 // stored state, and lasts through any number of restores. Two unrelated uuids end alike with a probability of 2^-48.
 package lineage
 
-import "github.com/google/uuid"
+import "uuid"
 
 // inheritedFrom is where the last group of a canonical uuid begins, and length is where it ends.
 const inheritedFrom, length = 24, 36
@@ -12,7 +12,7 @@ const inheritedFrom, length = 24, 36
 // Successor returns a uuid for a cluster that continues with the records of former. If former is no uuid, the result is
 // related to no cluster.
 func Successor(former string) string {
-	fresh := uuid.New().String()
+	fresh := uuid.NewV4().String() // random in every group, which a later default need not be
 	parsed, err := uuid.Parse(former)
 	if err != nil {
 		return fresh
