@@ -123,6 +123,7 @@ var only = map[string]deptest.Only{
 	"grpc-proxy":     {Library: "github.com/mwitkow/grpc-proxy/...", By: []string{"pkg/proxy"}, Why: "it passes through what the proxy does not know"},
 	"connect":        {Library: "connectrpc.com/connect/...", By: []string{"internal/proxy/protocols/httpdoor"}, Why: "the services know gRPC only"},
 	"casbin":         {Library: "github.com/casbin/casbin/v3/...", By: []string{"internal/node/authz"}, Why: "authz makes the access decisions, and could use another library"},
+	"btree":          {Library: "github.com/google/btree", By: []string{"internal/base/sorted"}, Why: "sorted keeps its generic types out of other packages' builds"},
 	"jose":           {Library: "github.com/go-jose/go-jose/v4/...", By: []string{"internal/proxy/auth/oidc", "internal/testutil/issuertest"}, Why: "one package decides which JWT is valid"},
 	"otel-sdk":       {Library: "go.opentelemetry.io/otel/sdk/...", By: []string{"internal/process/telemetry"}, Why: "other packages start spans, but do not export them"},
 	"otelgrpc":       {Library: "go.opentelemetry.io/contrib/...", By: []string{"internal/process/telemetry"}, Why: "only telemetry instruments gRPC"},
@@ -153,13 +154,20 @@ func reportViolations(t *testing.T, violations []string) {
 
 func load(t *testing.T) deptest.Graph {
 	t.Helper()
+	g, err := deptest.Load(readFolders(t))
+	require.NoError(t, err)
+	require.NotEmpty(t, g.Ours(), "no package of the module was found")
+	return g
+}
+
+// readFolders returns the module's root. The go command caches a passing test by the files that the test process itself has
+// read, and go list is another process. Without this walk, a new import would go unnoticed until the cache is emptied.
+func readFolders(t *testing.T) string {
+	t.Helper()
 	root := filepath.Join("..", "..", "..")
 	_, err := os.Stat(filepath.Join(root, "go.mod"))
 	require.NoError(t, err, "the module's root moved")
 
-	// The go command caches a passing test by the files that the test process itself has read, and go
-	// list is another process. So read the folders here. Otherwise a new import elsewhere would go
-	// unnoticed until the cache is emptied.
 	require.NoError(t, filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
 		switch {
 		case err != nil:
@@ -169,9 +177,5 @@ func load(t *testing.T) deptest.Graph {
 		}
 		return nil
 	}))
-
-	g, err := deptest.Load(root)
-	require.NoError(t, err)
-	require.NotEmpty(t, g.Ours(), "no package of the module was found")
-	return g
+	return root
 }

@@ -84,7 +84,7 @@ var pastErasureSchema = &table.Schema[erasureKey, PastErasure]{
 
 // erasureHistory has the newest erasures of all topics.
 type erasureHistory struct {
-	rows   *table.Table[erasureKey, PastErasure]
+	rows   table.Table[erasureKey, PastErasure]
 	weight int // of all rows
 }
 

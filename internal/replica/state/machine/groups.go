@@ -87,8 +87,8 @@ func (u groupUsage) canTake(more groupUsage, percent uint64) bool {
 
 // groups is the state of Kafka's groups. It is empty before format 4.
 type groups struct {
-	byName  *table.Table[string, Group]
-	members *table.Table[memberKey, member]
+	byName  table.Table[string, Group]
+	members table.Table[memberKey, member]
 	total   groupUsage
 	shares  map[uint64]groupUsage // by creator
 }

@@ -15,7 +15,7 @@ const MaxErasedNames = 10_000
 // lastErasures remembers when records were last erased under each topic's name, also after the topic's deletion. A restore
 // from an earlier time would bring those records back. Partitions and dead letters count under the name of their topic.
 type lastErasures struct {
-	byName *table.Table[string, lastErasure]
+	byName table.Table[string, lastErasure]
 	// forgottenUntil is a time up to which a name without a row may have had erasures; 0: it has had none.
 	forgottenUntil int64
 

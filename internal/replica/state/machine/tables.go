@@ -64,7 +64,7 @@ func (m *Machine) Tables(yield func(name string, rows int) bool) {
 	}
 }
 
-func loader[K, R any](t *table.Table[K, R], restore func(*R) error) func([]byte) error {
+func loader[K, R any](t table.Table[K, R], restore func(*R) error) func([]byte) error {
 	return func(b []byte) error {
 		r, err := t.Load(b)
 		if err != nil {

@@ -93,7 +93,7 @@ type deletion struct {
 // topics is the state of topics, consumers and links.
 type topics struct {
 	Summary
-	byID    *table.Table[uint64, Topic]
+	byID    table.Table[uint64, Topic]
 	ids     map[string]uint64 // by name
 	floors  FloorIndex
 	total   usage
@@ -102,7 +102,7 @@ type topics struct {
 	minute  int64            // since 1970, by the timestamps in entries
 	created uint64           // how many topics clients created in that minute
 
-	consumers    *table.Table[record.Consumer, Consumer]
+	consumers    table.Table[record.Consumer, Consumer]
 	queues       queueNames
 	owners       Owners
 	links        []Link           // immutable
@@ -111,10 +111,10 @@ type topics struct {
 	runSums      runSums
 	groups       *groups
 	transactions *transactions
-	erased       lastErasures                    // empty before format 5
-	formerEnds   *table.Table[string, formerEnd] // empty before format 6
-	owesJump     bool                            // a forced vote may have lost records, and the topics have yet to jump
-	lost         lostTopics                      // zero until the topics have jumped
+	erased       lastErasures                   // empty before format 5
+	formerEnds   table.Table[string, formerEnd] // empty before format 6
+	owesJump     bool                           // a forced vote may have lost records, and the topics have yet to jump
+	lost         lostTopics                     // zero until the topics have jumped
 	// unnoted names the topics whose HasQueues or HasDeadJobs may be outdated. It is empty between entries.
 	unnoted []string
 	changed uint64 // with a bucket, the last entry that a restore point should have

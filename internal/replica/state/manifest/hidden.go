@@ -9,18 +9,14 @@ func (v Visibility) LastHidden(before record.Offset) (last Range) {
 	}
 	from := Range{From: before - 1}
 	if open := v.partition.Open.set; open != nil {
-		open.tree.DescendLessOrEqual(OpenRange{Range: from}, func(r OpenRange) bool {
-			last = r.Range
-			return false
-		})
+		r, _ := open.tree.Floor(OpenRange{Range: from})
+		last = r.Range
 	}
 	if v.aborted.tree != nil {
-		v.aborted.tree.DescendLessOrEqual(AbortedRange{Topic: v.partition.ID, Range: from}, func(r AbortedRange) bool {
-			if r.Topic == v.partition.ID && r.To > last.To {
-				last = r.Range
-			}
-			return false
-		})
+		r, _ := v.aborted.tree.Floor(AbortedRange{Topic: v.partition.ID, Range: from})
+		if r.Topic == v.partition.ID && r.To > last.To {
+			last = r.Range
+		}
 	}
 	return last
 }

@@ -37,7 +37,7 @@ func write(rows table.Rows) ([]byte, error) {
 	return b.Bytes(), err
 }
 
-func read(r io.Reader) (*table.Table[uint64, item], error) {
+func read(r io.Reader) (table.Table[uint64, item], error) {
 	items := table.New(schema)
 	return items, table.Read(r, func(_ uint8, b []byte) error { _, err := items.Load(b); return err })
 }

@@ -84,7 +84,7 @@ func (c *Catalog) Load(m *machine.Machine) {
 	clear(c.largestParts)
 	clear(c.Keys.tails.byTopic)
 	wait.Wake(c.Keys.tails.work)
-	c.names.Clear(false)
+	c.names.Clear()
 	c.floors = machine.NewFloorIndex()
 	c.journal.isPaused = true
 	c.stage(m, Update{All: true})

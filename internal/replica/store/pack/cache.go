@@ -12,10 +12,10 @@ import (
 // cache holds decoded frames, up to about cacheBytes.
 type cache[T Batch | Chunk] struct {
 	mu     sync.Mutex
-	items  *simplelru.LRU[frameID, cached[T]] // guarded by mu
-	bytes  int64                              // guarded by mu
-	noted  *simplelru.LRU[frameID, struct{}]  // see noteRead; guarded by mu
-	clears int                                // guarded by mu
+	items  simplelru.LRUCache[frameID, cached[T]] // guarded by mu
+	bytes  int64                                  // guarded by mu
+	noted  simplelru.LRUCache[frameID, struct{}]  // see noteRead; guarded by mu
+	clears int                                    // guarded by mu
 }
 
 const (

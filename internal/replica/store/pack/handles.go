@@ -20,10 +20,10 @@ func (s *Store) KeepOpen(limit int) {
 
 // handles shares open files among reads. The last user of a file closes it, so nobody waits for another's slow read.
 type handles struct {
-	mu    sync.Mutex                      // guards all below, and is never held across a call of the filesystem
-	limit int                             // of kept
-	kept  *simplelru.LRU[fileID, *handle] // counts as a user of each
-	all   map[*handle]struct{}            // from before a file is opened until after it is closed
+	mu    sync.Mutex                          // guards all below, and is never held across a call of the filesystem
+	limit int                                 // of kept
+	kept  simplelru.LRUCache[fileID, *handle] // counts as a user of each
+	all   map[*handle]struct{}                // from before a file is opened until after it is closed
 }
 
 type handle struct {

@@ -45,13 +45,13 @@ type ranges struct {
 	hasNoTimeout bool // rangeTimeout does not apply
 
 	mu          sync.Mutex
-	cached      *simplelru.LRU[frameID, *cachedRange] // guarded by mu
-	streaks     *simplelru.LRU[frameID, int64]        // how many consecutive bytes were read up to there; guarded by mu
-	unread      int                                   // how many ranges were fetched ahead, and not yet used; guarded by mu
-	lastSlow    *cachedRange                          // the last request, if it failed slowly; guarded by mu
-	inFlight    int                                   // guarded by mu
-	silentSince time.Time                             // since when requests are in flight, and none has ended; guarded by mu
-	freed       wait.Signal                           // fired when a range may be evicted; guarded by mu
+	cached      simplelru.LRUCache[frameID, *cachedRange] // guarded by mu
+	streaks     simplelru.LRUCache[frameID, int64]        // how many consecutive bytes were read up to there; guarded by mu
+	unread      int                                       // how many ranges were fetched ahead, and not yet used; guarded by mu
+	lastSlow    *cachedRange                              // the last request, if it failed slowly; guarded by mu
+	inFlight    int                                       // guarded by mu
+	silentSince time.Time                                 // since when requests are in flight, and none has ended; guarded by mu
+	freed       wait.Signal                               // fired when a range may be evicted; guarded by mu
 }
 
 type cachedRange struct {
