@@ -3,7 +3,7 @@
 version: "2"
 
 run:
-  build-tags: [grpcnotrace, system]
+  build-tags: [grpcnotrace]
 
 linters:
   default: none

@@ -97,9 +97,6 @@ func TestACursorAndAPipe(t *testing.T) {
 		require.Equal(t, "a\nb\nc\nd\n", s.ok("consume -topic t -cursor late"))
 	})
 	user.run("the reader is slower than the default timeout", func(t *testing.T, s shell) {
-		if testing.Short() {
-			t.Skip("the default timeout is 15 s")
-		}
 		p, pipe := s.startIntoPipe("consume -topic t -cursor slow")
 		p.waitOutput("waiting for the reader")
 		require.Regexp(t, `slow +0 `, s.ok("cursor list"))

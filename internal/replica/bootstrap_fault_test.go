@@ -16,9 +16,9 @@ import (
 	"github.com/logd-io/logd/internal/replica"
 	"github.com/logd-io/logd/internal/replica/consensus/raftstore"
 	"github.com/logd-io/logd/internal/replica/state/entry"
-	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/faultfs"
 	"github.com/logd-io/logd/internal/testutil/memfs"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
@@ -102,7 +102,7 @@ func (b *bootstrapNode) requireBootstrapped(p bootstrap.Promise) {
 // loss. The node then restarts with other peers. If it had made a promise, it begins the promised cluster.
 // Otherwise it begins one with the new peers, once and completely.
 func TestBootstrapSurvivesEveryDiskFault(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	first, later := []string{nodeID(2), nodeID(3)}, []string{nodeID(4), nodeID(5)}
 	changes := []faultfs.Kind{faultfs.Create, faultfs.Write, faultfs.Truncate, faultfs.Allocate, faultfs.Sync, faultfs.SyncDir, faultfs.Rename, faultfs.Remove}
 	kept, interrupted := 0, 0

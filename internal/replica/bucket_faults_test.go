@@ -20,6 +20,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/store/bucket/buckettest"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
@@ -126,7 +127,7 @@ func TestBucketThatIsSlowGetsPointsUnderSteadyChanges(t *testing.T) {
 }
 
 func TestBucketThatIsSlowBrakesNoKeys(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	t.Parallel()
 	if testutil.Race {
 		t.Skip("it needs most of a million keys")

@@ -14,6 +14,7 @@ import (
 	"github.com/logd-io/logd/internal/replica"
 	"github.com/logd-io/logd/internal/replica/state/manifest"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
@@ -201,7 +202,7 @@ func TestCompactionPassesALostPack(t *testing.T) {
 }
 
 func TestCompactionAndDeletionFreeADiskFullOfKeys(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	t.Parallel()
 	for _, remedy := range []string{"compact", "trim", "delete"} {
 		for _, size := range []int{1, 200} { // with 1, key files take most of the disk
@@ -248,7 +249,7 @@ func TestCompactionAndDeletionFreeADiskFullOfKeys(t *testing.T) {
 }
 
 func TestCompactionReachesMoreTopicsThanOnePassTakes(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	t.Parallel()
 	const topics = manifest.MaxCompacted + 16
 	withSizes(t, 1, func(c *replica.Config) { c.SegmentBytes = 4 << 20 }, func(t *testing.T, c sizedCluster) {

@@ -16,13 +16,14 @@ import (
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/faultfs"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
 // I10: all disks fail at their nth change, and lose what was not synced. Meanwhile a topic gets compressed and plain parts,
 // and the nodes take checkpoints. n rises until the writes are done first. LOGD_FULL=1 tries every n.
 func TestCompressedPartsSurviveAPowerLossAtEveryWrite(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	t.Parallel()
 	step := int64(7)
 	if os.Getenv("LOGD_FULL") != "" {

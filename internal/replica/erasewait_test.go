@@ -13,6 +13,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/state/manifest"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/pkg/vfs"
 )
@@ -119,7 +120,7 @@ func (s slowPackingFS) Create(name string) (vfs.File, error) {
 }
 
 func TestAnErasureOvertakesTheCompactionOfOtherTopics(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	t.Parallel()
 	const others, rounds = 8, 24
 	for name, tc := range map[string]struct {

@@ -17,6 +17,7 @@ import (
 	"github.com/logd-io/logd/internal/replica"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/faultfs"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
@@ -160,7 +161,7 @@ func runWithFullDisks(t *testing.T, n int64, nodes int, leads bool) (ops int64) 
 // nodes. No acknowledged record is lost, no node stops, and the cluster continues by itself. LOGD_FULL=1 tries
 // every operation. Otherwise the seed picks some.
 func TestAFullDiskAtEveryWrite(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	t.Parallel()
 	rng := rand.New(rand.NewPCG(uint64(simSeed(t)), 3))
 	for name, tc := range map[string]struct {

@@ -13,6 +13,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/faultfs"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/pkg/apierr"
 )
@@ -125,7 +126,7 @@ func manyTopics() (topics []string) {
 }
 
 func TestDeletingFreesAFullDisk(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	t.Parallel()
 	for name, data := range map[string]struct {
 		format int

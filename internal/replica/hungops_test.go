@@ -11,8 +11,8 @@ import (
 
 	"github.com/logd-io/logd/internal/base/wait"
 	"github.com/logd-io/logd/internal/replica"
-	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/faultfs"
+	"github.com/logd-io/logd/internal/testutil/suite"
 )
 
 // awaitDeposed waits until n no longer leads, or until its disk hangs because another node has already begun a term.
@@ -37,7 +37,7 @@ func (n *node) awaitDeposed(hung <-chan struct{}) {
 // test takes real time: a goroutine that waits for the lock of a hung goroutine keeps virtual time from
 // passing.
 func TestAnyHungOperationEndsTheNode(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	t.Parallel()
 	is := func(kind faultfs.Kind, name string) faultfs.Predicate {
 		return faultfs.All(faultfs.Is(kind), faultfs.Name(name))

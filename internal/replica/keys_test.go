@@ -19,6 +19,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/state/manifest"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/pkg/apierr"
 )
@@ -107,7 +108,7 @@ func (h histories) requireOn(c *cluster, topic string) {
 }
 
 func TestKeysFollowAModelThroughCompactionAndRestarts(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	t.Parallel()
 	for _, mode := range []record.KeyMode{record.KeysHistory, record.KeysNewest} {
 		testutil.Bubble(t, func(t *testing.T) {

@@ -10,12 +10,12 @@ import (
 
 	"github.com/logd-io/logd/internal/replica"
 	"github.com/logd-io/logd/internal/replica/state/manifest"
-	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
 func TestPacksWithTheLargestRecordsAreCompactedAndRepaired(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	t.Parallel()
 	configure := func(cfg *replica.Config) {
 		cfg.ScrubRate = 1 << 20

@@ -22,6 +22,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
@@ -82,7 +83,7 @@ func (c *tamperedConn) Write(b []byte) (int, error) {
 }
 
 func TestAFollowerInstallsAndRepairsALargeState(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		c := newCluster(t, nil)
@@ -153,7 +154,7 @@ func TestACorruptTransferDropsNoData(t *testing.T) {
 }
 
 func TestALargeCheckpointWaitsForTheLogToGrow(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		c := newCluster(t, func(cfg *replica.Config) { cfg.CheckpointEntries = 2 })

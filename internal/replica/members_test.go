@@ -16,6 +16,7 @@ import (
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/faultfs"
 	"github.com/logd-io/logd/internal/testutil/memfs"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/pkg/apierr"
 )
@@ -129,7 +130,7 @@ func TestBind(t *testing.T) {
 
 // After a crash at any operation inside Bootstrap, the node can run Bootstrap again.
 func TestBootstrapCrashesAnywhere(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	c := newCluster(t, nil)
 	n := c.add(nodeID(1))
 	r := n.open()

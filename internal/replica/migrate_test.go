@@ -18,6 +18,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/faultfs"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
@@ -197,7 +198,7 @@ func TestSilentMembersAreNotTakenForUpgraded(t *testing.T) {
 
 // All disks fail at the nth change after the start, and lose what was not synced. n rises until the switch is done first.
 func TestTheSwitchSurvivesAPowerLossAtEveryWrite(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	t.Parallel()
 	for n, hasFailed := int64(1), true; hasFailed && !t.Failed(); n++ {
 		hasFailed = false

@@ -25,6 +25,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/store/pack"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/memfs"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
@@ -122,7 +123,7 @@ func failFrom(store *buckettest.Memory, n int64) {
 }
 
 func TestRestoreSurvivesACrashAnywhere(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		p, source := evictedNode(t)
@@ -144,7 +145,7 @@ func TestRestoreSurvivesACrashAnywhere(t *testing.T) {
 }
 
 func TestRestoreSurvivesAnOutageAnywhere(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	t.Parallel()
 	for _, takesOver := range []bool{false, true} {
 		testutil.Bubble(t, func(t *testing.T) {
@@ -262,7 +263,7 @@ func (w written) lose(lost []offline.Loss) map[string]record.Offset {
 }
 
 func TestRestoreSavesWhatADamagedBucketHas(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	t.Parallel()
 	for _, tc := range []struct {
 		object    string

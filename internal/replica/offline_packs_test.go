@@ -15,6 +15,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/store/pack"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/memfs"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
@@ -70,7 +71,7 @@ func verifyAndExport(t *testing.T, fs *memfs.FS) (*offline.Verdict, written) {
 
 // The node stops at each moment of a flush, a rewrite and a purge.
 func TestOfflineToolsFindEveryRecordWhileItMoves(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		p := startPackedNode(t)
@@ -136,7 +137,7 @@ func TestOfflineToolsNoticeWhatAJoiningNodeLacks(t *testing.T) {
 }
 
 func TestRebuildReplacesDamagedRuns(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	t.Parallel()
 	remove := func(t *testing.T, fs *memfs.FS, files ...manifest.File) {
 		for _, f := range files {

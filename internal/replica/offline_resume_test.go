@@ -20,6 +20,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/store/pack"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/memfs"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
@@ -180,7 +181,7 @@ func TestResumedRestoreOverwritesNoRestorePointOfItsUUID(t *testing.T) {
 
 // An init container repeats its command until it succeeds, also if the power fails just after the end.
 func TestRepeatedRestoreSucceedsAfterACrashAnywhere(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		p, source := evictedNode(t)

@@ -17,6 +17,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/store/datadir"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/memfs"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/vfs"
@@ -126,7 +127,7 @@ func TestRebuildMakesASurvivorAClusterOfItsOwn(t *testing.T) {
 // I20: if a crash interrupts a rebuild at any point, the node refuses to start. Repeating the rebuild gives the
 // same result as an uninterrupted one.
 func TestRebuildSurvivesACrashAnywhere(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		fs, id, want := survivor(t)
@@ -273,7 +274,7 @@ func TestExportRefusesOffsetsOutsideTheLog(t *testing.T) {
 
 // An export that is truncated or has a flipped bit is always refused.
 func TestImportRefusesADamagedExport(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		fs, id, _ := survivor(t)

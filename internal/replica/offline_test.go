@@ -14,6 +14,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/store/datadir"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/memfs"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/vfs"
@@ -119,7 +120,7 @@ func TestEditedIDFilesServeNodesAndOfflineCommands(t *testing.T) {
 
 // Verify finds any flipped bit in a data directory.
 func TestVerifyFindsEveryFlippedBit(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		fs, _ := stoppedNode(t)

@@ -18,6 +18,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/replica/store/pack"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/pkg/apierr"
 )
@@ -176,7 +177,7 @@ func TestPinnedJobsAreIndexedLateAndAfterALoss(t *testing.T) {
 
 // The switch comes at a random moment of the packer's work. Before it, tombstones only cause passes.
 func TestPinnedJobsFollowAModelAcrossTheSwitch(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	t.Parallel()
 	for seed := range uint64(3) {
 		withReminders(t, 3, entry.FormatTables, record.KeysHistory, func(t *testing.T, s reminders) {

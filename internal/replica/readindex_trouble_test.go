@@ -14,6 +14,7 @@ import (
 	"github.com/logd-io/logd/internal/base/wait"
 	"github.com/logd-io/logd/internal/replica"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 )
 
 // delayNet is a network that can delay the responses to a node, and cut a node off. Writes that a cut blocked
@@ -182,7 +183,7 @@ func countStaleReads(t *testing.T, seed uint64, rounds int) (reads, stale int) {
 
 // Whatever happens to leaders, no linearizable read misses a record that was acknowledged before it began.
 func TestNoStaleReadsDuringPartitions(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	t.Parallel()
 	seed := uint64(simSeed(t))
 	reads, stale := countStaleReads(t, seed, 20)

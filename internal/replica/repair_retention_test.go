@@ -20,6 +20,7 @@ import (
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/faultfs"
 	"github.com/logd-io/logd/internal/testutil/memfs"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
@@ -79,7 +80,7 @@ func (s *retentionSim) requireRecordsFrom(n *node, lowest uint64) {
 // distance and then stops, and those nodes take more checkpoints. The node must get all retained records back, and pass
 // them on to a new node.
 func TestARepairDropsNoRetainedRecord(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	t.Parallel()
 	first := simSeed(t)
 	for kind, applyDamage := range baseDamage {
@@ -205,7 +206,7 @@ func TestALostBaseIsComputedFromThePeersEntries(t *testing.T) {
 }
 
 func TestANodeReportsALogThatStartsTooLate(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	t.Parallel()
 	var log testutil.Log
 	logged := func(cfg *replica.Config) {

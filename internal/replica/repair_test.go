@@ -12,6 +12,7 @@ import (
 
 	"github.com/logd-io/logd/internal/replica"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/pkg/commitlog"
 )
 
@@ -80,7 +81,7 @@ func (n *node) awaitRepair() {
 // I23: a stopped node gets every kind of corruption in every kind of file. It starts, stays out of Raft until it is
 // repaired, and ends with the same entries as the others.
 func TestADamagedNodeIsRepairedFromPeers(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	t.Parallel()
 	seed := uint64(simSeed(t))
 	for _, kind := range []string{"sealed", "tail", "offsets", "checkpoint", "all checkpoints", "stable", "durable", "start"} {

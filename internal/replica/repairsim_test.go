@@ -13,6 +13,7 @@ import (
 
 	"github.com/logd-io/logd/internal/replica"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/vfs"
@@ -306,7 +307,7 @@ func runRepairs(t *testing.T, seed uint64, rounds int) {
 }
 
 func TestRepairSimulation(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	t.Parallel()
 	for i := range uint64(3) {
 		seed := uint64(simSeed(t)) + i

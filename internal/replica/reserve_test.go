@@ -14,6 +14,7 @@ import (
 	"github.com/logd-io/logd/internal/replica"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/faultfs"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/pkg/apierr"
 )
@@ -273,7 +274,7 @@ func TestANewLeaderLearnsWhichDisksAreLow(t *testing.T) {
 // I22: produces alone never fill a disk. The reserve stays available to retention, which frees space. Without
 // the reserve the disks get full.
 func TestProducesNeverFillADisk(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	t.Parallel()
 	testutil.Bubble(t, func(t *testing.T) {
 		d := bootDisks(t)

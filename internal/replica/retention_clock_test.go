@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/replica"
-	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
@@ -49,7 +49,7 @@ func TestALeaderWithAWrongClockExpiresNothingEarly(t *testing.T) {
 
 // I18: the stamps of a leader whose clock is behind would look old once the clock is right.
 func TestAClockThatIsBehindShortensNoRetention(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	t.Parallel()
 	withRetention(t, 1, replica.Retain{Age: 10 * time.Minute}, nil, func(s *retentionSim) {
 		time.Sleep(11 * time.Minute)
@@ -66,7 +66,7 @@ func TestAClockThatIsBehindShortensNoRetention(t *testing.T) {
 }
 
 func TestAClockThatIsBehindShortensNoRetentionWhileAFollowerIsDown(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	t.Parallel()
 	withRetention(t, 1, replica.Retain{Age: 10 * time.Minute}, nil, func(s *retentionSim) {
 		time.Sleep(11 * time.Minute)
@@ -83,7 +83,7 @@ func TestAClockThatIsBehindShortensNoRetentionWhileAFollowerIsDown(t *testing.T)
 }
 
 func TestOneFollowerThatIsAheadChangesNoStamp(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	t.Parallel()
 	withRetention(t, 1, replica.Retain{Age: 10 * time.Minute}, nil, func(s *retentionSim) {
 		l := s.leader()

@@ -16,6 +16,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/faultfs"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
@@ -142,7 +143,7 @@ func maxLogBytes(id string, retain replica.Retain) int64 {
 
 // I18: retention by size, with followers that are slow or cut off, and leaders that die.
 func TestRetentionUnderFaults(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	t.Parallel()
 	seed := simSeed(t)
 	retain := replica.Retain{Bytes: 24 << 10}

@@ -11,7 +11,7 @@ import (
 	"github.com/logd-io/logd/internal/replica"
 	"github.com/logd-io/logd/internal/replica/leader/retention"
 	"github.com/logd-io/logd/internal/replica/state/entry"
-	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
@@ -94,7 +94,7 @@ func TestACorrectedClockDiscardsTheSearchesOfRetention(t *testing.T) {
 
 // Flushes and merges round times up, while the leader keeps a result that it has yet to propose.
 func TestRetentionKeepsItsAgeWhileRunsMerge(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	t.Parallel()
 	const age = 10 * time.Minute
 	withSizes(t, 1, nil, func(t *testing.T, c sizedCluster) {

@@ -10,6 +10,7 @@ import (
 	"github.com/logd-io/logd/internal/replica"
 	"github.com/logd-io/logd/internal/replica/leader/dispatch"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
@@ -90,7 +91,7 @@ func TestAReportedStartStaysReadableForFiveMinutes(t *testing.T) {
 }
 
 func TestAMonitorOfTheStartDoesNotStopRetention(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	underEachLimit(t, func(t *testing.T, c sizedCluster) {
 		var starts []int // one in each 10 seconds
 		c.trickle(12*time.Minute, func() {

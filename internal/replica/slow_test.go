@@ -11,6 +11,7 @@ import (
 	"github.com/logd-io/logd/internal/replica"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/faultfs"
+	"github.com/logd-io/logd/internal/testutil/suite"
 )
 
 // produceWithSlowSyncs produces for a minute on a cluster in which some disks take the given time to sync. It returns
@@ -56,7 +57,7 @@ func produceWithSlowSyncs(t *testing.T, heartbeat, sync time.Duration, leader bo
 // three disks are slower than the lease, the others cannot distinguish that from a lost leader, and the
 // heartbeat has to be longer.
 func TestSlowSyncs(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	t.Parallel()
 	for name, tc := range map[string]struct {
 		heartbeat, sync time.Duration

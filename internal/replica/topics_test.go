@@ -13,6 +13,7 @@ import (
 
 	"github.com/logd-io/logd/internal/replica"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/pkg/apierr"
 )
@@ -129,7 +130,7 @@ func TestEachTopicKeepsRecordsForItsAge(t *testing.T) {
 
 // Retention pauses for a hundredth of its period after each step. A step that it may not take does not count.
 func TestRetentionResumesOnceItsAgeIsNotOutdated(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	t.Parallel()
 	var isOver atomic.Bool
 	outdated := func(cfg *replica.Config) {

@@ -22,6 +22,7 @@ import (
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/replica"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/internal/testutil/tlstest"
 	"github.com/logd-io/logd/pkg/agent"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -197,12 +198,9 @@ func (w *world) requireReads(n *node, off uint64, value string) {
 
 // Three nodes that start at once, in any order, become one cluster.
 func TestThreeNodesStartedAtOnceFormOneCluster(t *testing.T) {
+	suite.Join(t, "heavy")
 	t.Parallel()
-	rounds := 10
-	if testing.Short() {
-		rounds = 2
-	}
-	for round := range rounds {
+	for round := range 10 {
 		t.Run(strconv.Itoa(round), func(t *testing.T) {
 			t.Parallel()
 			w := newWorld(t)

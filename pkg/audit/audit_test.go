@@ -16,7 +16,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
@@ -341,7 +341,7 @@ func TestDigestRefusesAnotherTopic(t *testing.T) {
 }
 
 func TestMemoryGrowsWithNeitherRecordsNorMismatches(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	const n = 100_000
 	heap := func() int64 {
 		var m runtime.MemStats

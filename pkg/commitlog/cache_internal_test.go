@@ -6,13 +6,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 )
 
 // The test compares the cache with a plain list while it pushes entries, truncates them, and restarts an empty cache at
 // a random index. After each step the cache holds the newest entries that fit, and no empty chunk.
 func TestCacheAgainstAList(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	for seed := range uint64(20) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		c := cache{limit: 1 + r.Int64N(400_000)}

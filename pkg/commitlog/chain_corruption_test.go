@@ -14,6 +14,7 @@ import (
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/faultfs"
 	"github.com/logd-io/logd/internal/testutil/memfs"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/vfs"
 )
@@ -99,7 +100,7 @@ func (l *topicLog) repairAll() {
 // L9, L12, L15: a flipped bit never causes a wrong result. A read that is refused reports the corruption, and the repair
 // restores exactly the original bytes.
 func TestFlippedBitsAmongTopics(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	t.Parallel()
 	mem := memfs.New()
 	intact := newMixedLog(t, smallOptions(mem), 8)

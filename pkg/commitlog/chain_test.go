@@ -11,8 +11,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/memfs"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/vfs"
 )
@@ -65,7 +65,7 @@ func watchedLog(t *testing.T) (*topicLog, *watchedFS) {
 
 // L16: lookups stay cheap in a topic that retains 2,000 batches while ten times as many are written to it.
 func TestLookupsStayLogarithmicUnderRetention(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	l, fs := watchedLog(t)
 	for round := range uint64(200) {
 		l.write(slices.Repeat([]uint64{1, 2}, 100)...)

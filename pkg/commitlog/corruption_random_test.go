@@ -10,8 +10,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/memfs"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/vfs"
 )
@@ -141,7 +141,7 @@ func (m *model) requireRepairable(t *testing.T, fs *memfs.FS, verified, proof ui
 // Whatever the corruption and wherever it is, with and without a checkpoint above it, the log never
 // returns a wrong entry, and has all of them after the repair.
 func TestRandomCorruptionIsRepaired(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	t.Parallel()
 	mem, m := buildLog(t, 60, 40)
 	names := append(segments(t, mem), "durable-end")
@@ -199,7 +199,7 @@ func TestRandomCorruptionIsRepaired(t *testing.T) {
 // A crash anywhere in a repair leaves the corruption, or less of it, or none. The next repair
 // goes on from there.
 func TestCrashDuringRepair(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	t.Parallel()
 	mem, m := buildLog(t, 40, 60)
 	names := segments(t, mem)

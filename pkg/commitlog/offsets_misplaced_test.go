@@ -5,15 +5,15 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/memfs"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/pkg/commitlog"
 )
 
 // A misdirected write puts index records with valid checksums into the wrong place. A read then returns the right
 // batches or reports the corruption, whether the write happens before or after Open.
 func TestMisplacedIndexRecordsNeverCauseAWrongRead(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	const recordBytes = 104
 	mem := memfs.New()
 	intact := newMixedLog(t, smallOptions(mem), 40)

@@ -8,8 +8,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/memfs"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/vfs"
 )
@@ -99,7 +99,7 @@ func TestALogThatStartsWithinCorruptionDropsItsTail(t *testing.T) {
 }
 
 func TestACrashWhileALogStartsWithinCorruption(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	t.Parallel()
 	for _, c := range clippedLogs(t) {
 		for _, dropsTail := range []bool{false, true} {

@@ -9,8 +9,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/memfs"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/vfs"
 )
@@ -137,7 +137,7 @@ func buildLog(t *testing.T, n uint64, size int) (*memfs.FS, *model) {
 // L12: Open finds every flipped bit in every segment. The log does not serve the corrupt
 // entry until it is repaired from a peer, and serves the others all the time.
 func TestFlippedBitIsRepaired(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	t.Parallel()
 	mem, m := buildLog(t, 24, 50)
 	names := segments(t, mem)

@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/base/wait"
-	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/memfs"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/pkg/commitlog"
 )
 
@@ -56,7 +56,7 @@ func (m *model) checkRecords(l *commitlog.Log) (bad int, err error) {
 // L12: the scrub finds every flipped bit in every file of a log in use. It rewrites the data that the log can restore
 // by itself, and reports all other corruption. After the repair, neither a second pass nor Open finds corruption.
 func TestScrubFindsEveryFlippedBit(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	t.Parallel()
 	mem := memfs.New()
 	l, m := newTrimmedLog(t, mem, 30)

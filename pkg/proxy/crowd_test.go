@@ -9,16 +9,15 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/internal/testutil/tlstest"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
 // Many clients connect at the same moment, and each succeeds at its first attempt.
 func TestManySimultaneousHandshakesSucceed(t *testing.T) {
-	size := 400
-	if testing.Short() {
-		size = 100
-	}
+	suite.Join(t, "heavy")
+	const size = 400
 	ca := tlstest.NewCA(t, cluster)
 	c := conf(t, ca, startNode(t, ca))
 	f := ca.Files(t, tlsconf.RoleProxy, "px")

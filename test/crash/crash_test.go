@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/internal/testutil/suite"
 )
 
 // crash runs the program, and returns its output and exit code.
@@ -25,12 +27,10 @@ func briefWorkloads(args ...string) (stdout, stderr string, code int) {
 	return crash(append(args, "-procs", "1", "-brief", "-seed", "7", "-workloads", "24")...)
 }
 
-// L2, L3, L5, L10, L11 of commitlog: a sample of what make crash does.
+// L2, L3, L5, L10, L11 of commitlog: a sample of what make test-crash does.
 func TestCrashStates(t *testing.T) {
-	states := 50_000
-	if testing.Short() {
-		states = 5_000
-	}
+	suite.Join(t, "heavy")
+	const states = 50_000
 	stdout, stderr, code := crash("-seed", "1", "-states", strconv.Itoa(states))
 	require.Zero(t, code, stderr)
 	summary := regexp.MustCompile(`(?m)^(\d+) crash states checked, 0 violations\n\z`).FindStringSubmatch(stdout)
@@ -44,7 +44,8 @@ func TestCrashStates(t *testing.T) {
 
 // This is also the check for the disk bugs in the folder planted.
 func TestBriefWorkloads(t *testing.T) {
-	slow(t)
+	suite.Join(t, "heavy")
+	t.Parallel()
 	stdout, stderr, code := briefWorkloads()
 	require.Zero(t, code, stderr)
 	require.Regexp(t, `^\d+ crash states checked, 0 violations\n$`, stdout)
@@ -52,7 +53,8 @@ func TestBriefWorkloads(t *testing.T) {
 
 // A crash exposes each skipped or misordered filesystem operation.
 func TestPlantedBugs(t *testing.T) {
-	slow(t)
+	suite.Join(t, "heavy")
+	t.Parallel()
 	for _, b := range bugs() {
 		t.Run(b.name, func(t *testing.T) {
 			t.Parallel()
@@ -62,12 +64,4 @@ func TestPlantedBugs(t *testing.T) {
 			require.Contains(t, stderr, "again: go run ./test/crash")
 		})
 	}
-}
-
-func slow(t *testing.T) {
-	t.Helper()
-	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
-	t.Parallel()
 }

@@ -20,6 +20,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/tlsconf"
 	"github.com/logd-io/logd/test/harness"
@@ -154,6 +155,7 @@ func (p *aclCluster) awaitAuditLine(parts ...string) {
 // A client has the same permissions at a node, a gateway and a sidecar. A node or a gateway takes the principal from
 // the client's certificate, and a sidecar takes it from its own configuration.
 func TestAliceProducesAndBobConsumes(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	p := startACLCluster(t)
 	alice, bob := p.conns("alice", 2), p.conns("bob", 3)
@@ -213,6 +215,7 @@ func TestAliceProducesAndBobConsumes(t *testing.T) {
 
 // While one principal of a gateway is refused over and over, another produces undisturbed.
 func TestARefusedPrincipalDisturbsNoOtherPrincipal(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	p := startACLCluster(t)
 	alice, bob := p.conns("alice", 2)["gateway"], p.conns("bob", 3)["gateway"]
@@ -257,6 +260,7 @@ func TestARefusedPrincipalDisturbsNoOtherPrincipal(t *testing.T) {
 // The policy changes while everything runs. Streams that lose their permission end, and the others do not
 // notice. A file that does not load changes nothing.
 func TestThePolicyChangesWhileStreamsAreOpen(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	p := startACLCluster(t)
 	alice, bob := p.conns("alice", 2), p.conns("bob", 3)
@@ -343,6 +347,7 @@ func TestThePolicyChangesWhileStreamsAreOpen(t *testing.T) {
 // If the policy does not let the nodes join, they cannot form a cluster. They report that, and form one once the policy
 // is fixed.
 func TestPolicyWithoutJoinRuleBlocksBootstrap(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	p := prepareACLCluster(t, "p, alice, *, produce\n")
 	require.NoError(t, p.Start())

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/test/harness"
 )
@@ -66,8 +67,8 @@ func (w *world) awaitCurrentAddresses() {
 
 // The other nodes and the proxy find a node that returns at another address. Only its id identifies it.
 func TestLongANodeMoves(t *testing.T) {
+	suite.Join(t, "long")
 	t.Parallel()
-	long(t)
 	w := start(t)
 	uuid := w.awaitCluster(w.Nodes...)
 	tr := w.load()
@@ -101,8 +102,8 @@ func (w *world) requireToleratesAnyNodeDown() {
 // All nodes return at other addresses at once. None of the addresses that they remember works, so an operator
 // updates retry_join to let them find each other.
 func TestLongAllNodesMove(t *testing.T) {
+	suite.Join(t, "long")
 	t.Parallel()
-	long(t)
 	w := start(t)
 	uuid := w.awaitCluster(w.Nodes...)
 	_, err := produce(w.ctx, w.naive(), "before")
@@ -134,8 +135,8 @@ func TestLongAllNodesMove(t *testing.T) {
 
 // Two nodes return, each at the other's old address. Their certificates identify them, so they are not confused.
 func TestLongTwoNodesSwapAddresses(t *testing.T) {
+	suite.Join(t, "long")
 	t.Parallel()
-	long(t)
 	w := start(t)
 	uuid := w.awaitCluster(w.Nodes...)
 	a, b := w.leader(), w.follower()

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/test/harness"
 )
 
@@ -51,6 +52,7 @@ func flood(ctx context.Context, n int, addresses ...string) (stop func()) {
 // An attacker who reaches the ports without a certificate can keep others out for a while, but takes no file
 // descriptors from the log. The node can still open segments.
 func TestFloodLeavesFileDescriptorsForTheLog(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := prepare(t, nil)
 	for _, n := range w.Nodes {

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
 
+	"github.com/logd-io/logd/internal/testutil/suite"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/tlsconf"
@@ -26,6 +27,7 @@ import (
 
 // Each bad request gets a clear status, through the proxy and straight at the leader, and does not affect the log.
 func TestBadRequests(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := startStable(t)
 	for name, conn := range map[string]*grpc.ClientConn{
@@ -88,6 +90,7 @@ func requireOutOfRange(t *testing.T, err error, off uint64) {
 
 // Garbage on the port that gRPC and Raft share does not disturb other clients.
 func TestGarbageOnTheRPCPort(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := startStable(t)
 	tr := w.load()
@@ -149,6 +152,7 @@ func runProgram(t *testing.T, name string, args ...string) (code int, output str
 
 // A program that cannot start reports the problem, names its cause, and exits with code 1.
 func TestRefusesToStart(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := start(t)
 	tr := w.load()
@@ -212,6 +216,7 @@ func TestRefusesToStart(t *testing.T) {
 
 // A certificate with the wrong role is also refused on a connection.
 func TestWrongRoleIsRefusedOnAConnection(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := start(t)
 	leader := w.leader()

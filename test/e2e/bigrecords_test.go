@@ -8,13 +8,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil/suite"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 
 // A leader that has one follower left stays leader while 64 clients produce records near the size limit.
 func TestLongBigRecordsWithANodeDown(t *testing.T) {
+	suite.Join(t, "long")
 	// Not parallel: it saturates the disk and the CPU.
-	long(t)
 	w := start(t)
 	before := w.stats(w.leader())
 	require.NoError(t, w.follower().Kill())

@@ -16,6 +16,7 @@ import (
 	"github.com/logd-io/logd/internal/node/bootstrap"
 	"github.com/logd-io/logd/internal/replica/store/datadir"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/pkg/vfs"
 	"github.com/logd-io/logd/test/harness"
 )
@@ -161,6 +162,7 @@ func prepareNodes(t *testing.T, nodes int) *world {
 }
 
 func TestNodesStartAtOnce(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	uuids := map[string]bool{}
 	for _, n := range []int{1, 3, 3, 3, 3, 5} {
@@ -174,6 +176,7 @@ func TestNodesStartAtOnce(t *testing.T) {
 
 // The nodes start one after the other, each when the earlier ones are waiting for it.
 func TestNodesStartInAnyOrder(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	for _, order := range [][]int{{0, 1, 2}, {0, 2, 1}, {1, 0, 2}, {1, 2, 0}, {2, 0, 1}, {2, 1, 0}} {
 		w := prepareNodes(t, 3)
@@ -192,6 +195,7 @@ func TestNodesStartInAnyOrder(t *testing.T) {
 
 // Without the third node no cluster forms, however often the others start.
 func TestOneNodeIsMissing(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := prepareNodes(t, 3)
 	two := w.Nodes[:2]
@@ -216,6 +220,7 @@ func TestOneNodeIsMissing(t *testing.T) {
 // form the cluster first and the fourth joins them. Rarely, two nodes each pick a different set of three, and at least
 // one of the two has to wait for 'logd bootstrap forget'.
 func TestOneNodeTooMany(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	waited := 0
 	for range 3 {
@@ -283,6 +288,7 @@ const expectSetting = "bootstrap_expect = "
 // Nodes with a different bootstrap_expect keep all nodes from forming a cluster. No node exits, and they form
 // one once the number is fixed.
 func TestMismatchedBootstrapExpect(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := prepareNodes(t, 4)
 	groups := [][]*harness.Node{w.Nodes[:2], w.Nodes[2:]}
@@ -340,6 +346,7 @@ func (w *world) writePromises(promised ...*harness.Node) (uuid string) {
 
 // However many nodes had promised when all were killed, they form the promised cluster.
 func TestKilledAfterPromises(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	for n := 1; n <= 3; n++ {
 		w := prepareNodes(t, 3)
@@ -353,8 +360,8 @@ func TestKilledAfterPromises(t *testing.T) {
 // All or some nodes are killed repeatedly at random moments of the bootstrap. A promise never disappears or
 // changes, and the nodes finally form the promised cluster.
 func TestLongKilledDuringBootstrap(t *testing.T) {
+	suite.Join(t, "long")
 	t.Parallel()
-	long(t)
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 1))

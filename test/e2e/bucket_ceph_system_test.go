@@ -1,5 +1,3 @@
-//go:build system
-
 package e2e_test
 
 import (
@@ -20,11 +18,13 @@ import (
 	"github.com/logd-io/logd/internal/replica/store/bucket"
 	"github.com/logd-io/logd/internal/replica/store/bucket/s3"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/test/harness"
 )
 
 // The store is Debian's Ceph. Its network has only a loopback device.
 func TestSystemBucketOnCeph(t *testing.T) {
+	suite.Join(t, "bucket")
 	root := filepath.Join(os.Getenv(toolsMark), "ceph")
 	require.DirExists(t, root, "make test-bucket unpacks it")
 	if !inOwnNetwork(t) {

@@ -13,11 +13,13 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/logd-io/logd/internal/replica/store/bucket/s3/s3test"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/test/harness"
 )
 
 // This is a short version of TestSystemBucketOutlivesItsCluster.
 func TestBucketOutlivesItsCluster(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	server, err := s3test.Start()
 	require.NoError(t, err)

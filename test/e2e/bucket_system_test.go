@@ -1,5 +1,3 @@
-//go:build system
-
 package e2e_test
 
 import (
@@ -10,11 +8,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/test/harness"
 )
 
 // The store is versitygw, which checks signatures, checksums and conditions. Its network has only a loopback device.
 func TestSystemBucketOutlivesItsCluster(t *testing.T) {
+	suite.Join(t, "bucket")
 	program := filepath.Join(os.Getenv(toolsMark), "versitygw")
 	require.FileExists(t, program, "make test-bucket builds it")
 	if !inOwnNetwork(t) {

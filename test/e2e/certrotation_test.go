@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/tlsconf"
 	"github.com/logd-io/logd/test/harness"
@@ -25,6 +26,7 @@ import (
 // steps for the CA are a bundle of both CAs everywhere, new certificates, and the new CA alone. Clients notice
 // nothing, and at the end the old CA is not trusted.
 func TestCertificatesRotateUnderLoad(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := prepare(t, nil, func(o *harness.Options) {
 		// Connections are renewed all the time, so that handshakes happen during each step of the rotation.

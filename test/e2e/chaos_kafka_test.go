@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"google.golang.org/grpc"
 
+	"github.com/logd-io/logd/internal/testutil/suite"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/test/harness"
@@ -26,13 +27,13 @@ const shortHold = `produce { hold_timeout = "2s" }`
 
 // KF1 to KF6 hold for Kafka's producers and a cooperative group under the faults of TestChaos.
 func TestChaosOverKafka(t *testing.T) {
+	suite.Join(t, "e2e")
 	chaosOverKafka(t, kgo.Balancers(kgo.CooperativeStickyBalancer()))
 }
 
+// A crashed member keeps its partitions for 45 seconds, so this test needs a long run.
 func TestChaosOverKafkaWithTheConsumerProtocol(t *testing.T) {
-	if os.Getenv("LOGD_CHAOS") == "" {
-		t.Skip("a crashed member keeps its partitions for 45 seconds; see make chaos")
-	}
+	suite.Join(t, "chaos")
 	chaosOverKafka(t, kgo.ServerSideBalancer())
 }
 

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/logd-io/logd/internal/testutil/suite"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/test/harness"
@@ -25,6 +26,7 @@ import (
 // Conditional batches, deletions and reads by key are linearizable under the faults of TestChaos, while compaction runs and
 // key files get lost.
 func TestChaosOverKeys(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w, injectFaults := prepareChaos(t)
 	k := w.startKeyLoad()

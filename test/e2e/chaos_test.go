@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/test/harness"
 	"github.com/logd-io/logd/test/history/plant"
@@ -24,6 +25,7 @@ import (
 //
 // LOGD_CHAOS=5m sets the duration, and raises the load. LOGD_CHAOS_SEED repeats a run's order of events.
 func TestChaos(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w, injectFaults := prepareChaos(t)
 	c := newWorkload(w)

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/logd-io/logd/internal/testutil/suite"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/test/harness"
@@ -29,6 +30,7 @@ const (
 // TestChaosOverTopics is TestChaos over several topics, with conditional appends, atomic batches, cursors, queues, the calls
 // for jobs, and a topic that is repeatedly deleted and created again.
 func TestChaosOverTopics(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w, injectFaults := prepareChaos(t, withFewJobs)
 	c := newWorkload(w, "orders", "audit")

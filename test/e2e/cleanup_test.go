@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/test/harness"
 )
@@ -99,8 +100,8 @@ func (w *world) awaitLongDead(grace time.Duration, ids ...string) {
 // Nodes die permanently. Without replacements they stay in the configuration indefinitely. Once replacements vote,
 // only the dead nodes are removed.
 func TestLongDeadServersAreReplaced(t *testing.T) {
+	suite.Join(t, "long")
 	t.Parallel()
-	long(t)
 	const grace = time.Second
 	w := startFiveNodes(t, `dead_server_grace = "1s"`)
 	tr := w.load()
@@ -172,8 +173,8 @@ func TestLongDeadServersAreReplaced(t *testing.T) {
 // A node dies permanently and the others restart, so gossip never hears of it again. It stays in the configuration
 // until a replacement votes.
 func TestLongADeadServerThatGossipDoesNotKnowIsReplaced(t *testing.T) {
+	suite.Join(t, "long")
 	t.Parallel()
-	long(t)
 	const grace = time.Second
 	w := startStable(t, func(opt *harness.Options) { opt.NodeConfig = "autopilot { dead_server_grace = \"1s\" }\n" })
 	before := w.peers()
@@ -231,8 +232,8 @@ func countLines(text string, words ...string) int {
 
 // A dead node returns before its grace period ends, when it already has a replacement. It stays.
 func TestLongADeadServerComesBackInTime(t *testing.T) {
+	suite.Join(t, "long")
 	t.Parallel()
-	long(t)
 	const grace = 40 * time.Second
 	w := startFiveNodes(t, `dead_server_grace = "40s"`)
 	tr := w.load()

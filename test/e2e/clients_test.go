@@ -1,5 +1,3 @@
-//go:build system
-
 package e2e_test
 
 import (
@@ -23,6 +21,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/descriptorpb"
 
+	"github.com/logd-io/logd/internal/testutil/suite"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/test/harness"
 )
@@ -70,6 +69,7 @@ func descriptors(files ...protoreflect.FileDescriptor) *descriptorpb.FileDescrip
 }
 
 func TestSystemPythonClient(t *testing.T) {
+	suite.Join(t, "system")
 	t.Parallel()
 	const python = "/usr/bin/python3" // Debian's Python, which finds the python3-grpcio package
 	if out, err := exec.Command(python, "-c", "import grpc, google.protobuf").CombinedOutput(); err != nil {
@@ -96,6 +96,7 @@ func TestSystemPythonClient(t *testing.T) {
 }
 
 func TestSystemGrpcurl(t *testing.T) {
+	suite.Join(t, "system")
 	t.Parallel()
 	grpcurl := clientTool(t, "grpcurl")
 	w := start(t)
@@ -143,6 +144,7 @@ func TestSystemGrpcurl(t *testing.T) {
 // A load generator's calls must all succeed and be in the log once each, even when the leader is killed during
 // the run.
 func TestSystemGhz(t *testing.T) {
+	suite.Join(t, "system")
 	t.Parallel()
 	ghz := clientTool(t, "ghz")
 	w := start(t)

@@ -1,5 +1,3 @@
-//go:build system
-
 package e2e_test
 
 import (
@@ -9,11 +7,14 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/internal/testutil/suite"
 )
 
 // Shells ask the program itself for completions. The test has bash run the command that the script registered,
 // as the tab key would.
 func TestSystemShellCompletion(t *testing.T) {
+	suite.Join(t, "system")
 	t.Parallel()
 	bash, err := exec.LookPath("bash")
 	if err != nil {

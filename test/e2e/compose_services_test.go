@@ -1,5 +1,3 @@
-//go:build system
-
 package e2e_test
 
 import (
@@ -16,6 +14,7 @@ import (
 
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/gobuild"
+	"github.com/logd-io/logd/internal/testutil/suite"
 )
 
 // The tests of this file check deploy/docker without a Docker engine. TestSystemPackagedCompose needs one.
@@ -31,6 +30,7 @@ type composeFile struct {
 }
 
 func TestSystemComposeAcceptsTheFiles(t *testing.T) {
+	suite.Join(t, "system")
 	t.Parallel()
 	command := "docker-compose"
 	if _, err := exec.LookPath(command); err != nil {
@@ -58,6 +58,7 @@ func TestSystemComposeAcceptsTheFiles(t *testing.T) {
 // The nodes, the sidecar and its program run with the commands and variables of compose.yaml, and with the secrets that
 // ./up has made. A network namespace stands for each container that owns a network.
 func TestSystemComposeSidecarServesItsProgram(t *testing.T) {
+	suite.Join(t, "system")
 	t.Parallel()
 	client := os.Getenv("LOGD_TEST_CLIENT")
 	if client == "" {

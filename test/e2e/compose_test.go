@@ -1,5 +1,3 @@
-//go:build system
-
 package e2e_test
 
 import (
@@ -30,6 +28,7 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/internal/testutil/tlstest"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/tlsconf"
@@ -42,6 +41,7 @@ import (
 //
 //docs:run docs/ops/docker.md docker, docker trouble, docker sidecar, docker upgrade
 func TestSystemPackagedCompose(t *testing.T) {
+	suite.Join(t, "packages")
 	t.Parallel()
 	c := newCompose(t)
 	c.runDocBlocks("docker")

@@ -19,6 +19,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/emptypb"
 
+	"github.com/logd-io/logd/internal/testutil/suite"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 )
@@ -54,6 +55,7 @@ func (invalidCodec) Unmarshal(b mem.BufferSlice, v any) error {
 // A call that the proxy serves itself gives a client the same result as a call to the leader. The test runs each case
 // directly against the leader and through the proxy.
 func TestProxyAnswersLikeTheLeader(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := startStable(t)
 	routes := []struct {

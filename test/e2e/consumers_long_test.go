@@ -17,14 +17,15 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/test/harness"
 )
 
 // Eight processes share a queue, and eight compete for a cursor. They are killed at random moments, and the
 // leader every few seconds. Each input gets one output in each of two topics.
 func TestLongEachInputHasOneOutput(t *testing.T) {
+	suite.Join(t, "long")
 	t.Parallel()
-	long(t)
 	o := startConsumerWorld(t)
 	roles := []string{"queue", "cursor"} // each role reads the topic with the same name
 	o.createTopics(slices.Concat(roles, outputTopics("queue"), outputTopics("cursor"))...)
@@ -92,8 +93,8 @@ func TestLongEachInputHasOneOutput(t *testing.T) {
 // Four consumers are killed a thousand times in all. Each handles every record in order, and never repeats one that it
 // has committed.
 func TestLongKilledConsumerMissesNothing(t *testing.T) {
+	suite.Join(t, "long")
 	t.Parallel()
-	long(t)
 	o := startConsumerWorld(t)
 	topics := []string{"orders", "audit", "payments", "clicks"}
 	o.createTopics(topics...)

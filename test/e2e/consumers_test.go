@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/test/harness"
@@ -153,6 +154,7 @@ func (o consumerWorld) awaitDoneToken(p *harness.Process, offset int) string {
 }
 
 func TestConsumersOutliveProcesses(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	o := startConsumerWorld(t)
 	o.run("consumers continue through another proxy", consumerWorld.anotherProxyContinues)

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/logd-io/logd/internal/testutil/suite"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/test/harness"
 )
@@ -82,11 +83,13 @@ func overwriteAt(t *testing.T, name string, at int64, b []byte) {
 // Whatever happens to the files of one node while it is down, it comes back with the same data as the others.
 // Producers and consumers do not notice. (P6)
 func TestADamagedFollowerIsRepaired(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	damageFollowers(startWithSmallSegments(t).load())
 }
 
 func TestADamagedFollowerWithTopicsIsRepaired(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := startWithSmallSegments(t)
 	unnamed := w.load() // its first records are written before any named topic exists
@@ -178,6 +181,7 @@ func damageFollowers(tr *traffic) {
 
 // A leader whose disk corrupts a byte hands over leadership and repairs the damage. It never serves wrong data.
 func TestADamagedLeaderHandsOverAndIsRepaired(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := startWithSmallSegments(t)
 	const marker = "a record that must never change"

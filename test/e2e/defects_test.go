@@ -20,6 +20,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 
+	"github.com/logd-io/logd/internal/testutil/suite"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/test/harness"
@@ -36,6 +37,7 @@ func produce(ctx context.Context, conn grpc.ClientConnInterface, value string) (
 // The defect: an acknowledgement meant "in a buffer", and after kill -9 the next
 // offset was wrong.
 func TestDefect01KillLosesAcknowledgedRecords(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := prepare(t, nil, func(o *harness.Options) { o.Hold = 0 }) // the producers stop when the hold timeout expires
 	w.up()
@@ -62,6 +64,7 @@ func TestDefect01KillLosesAcknowledgedRecords(t *testing.T) {
 
 // The defect: a restart replayed Raft's log into a log that held it already.
 func TestDefect02RestartDuplicatesRecords(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := start(t)
 	conn := w.naive()
@@ -91,6 +94,7 @@ func TestDefect02RestartDuplicatesRecords(t *testing.T) {
 
 // The defect: a stream at the end of the log kept a core busy.
 func TestDefect04IdleTailSpins(t *testing.T) {
+	suite.Join(t, "e2e")
 	// Not parallel: on a busy machine, spinning tails would get too little CPU to fail it.
 	w := start(t)
 	_, err := produce(w.ctx, w.naive(), "the only record")
@@ -133,6 +137,7 @@ func (w *world) cpu() (sum time.Duration) {
 
 // The defect: any gossip member with an address became a voter.
 func TestDefect05ProxyBecomesVoter(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := start(t)
 	_, err := produce(w.ctx, w.naive(), "the proxy is in gossip")
@@ -158,6 +163,7 @@ func (w *world) peers() (ids []string) {
 // The defect: a failed member lost its vote at once, and an event about the node itself ended the loop that
 // handles events about the others.
 func TestDefect06FailedMemberIsRemoved(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := start(t)
 	before := w.peers()
@@ -202,6 +208,7 @@ func (w *world) gossipStates(n *harness.Node) (map[string]string, error) {
 // The defect: a read after a write needed sleep(3 s), since followers lag and
 // nothing said so.
 func TestDefect08ReadAfterWriteNeedsSleep(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := start(t)
 	writer, reader := w.naive(), logv1.NewLogClient(w.naive())
@@ -217,6 +224,7 @@ func TestDefect08ReadAfterWriteNeedsSleep(t *testing.T) {
 
 // The defect: the port read a first byte with no deadline, so a silent client held a goroutine for ever.
 func TestDefect09SilentConnectionIsHeldForEver(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := prepare(t, nil, func(o *harness.Options) { o.NodeConfig = `limits { handshake_timeout = "3s" }` })
 	w.up()
@@ -243,6 +251,7 @@ func TestDefect09SilentConnectionIsHeldForEver(t *testing.T) {
 // The defect: no checksum on records. A flipped bit in a node's file is never
 // served.
 func TestDefect09FlippedBitIsServed(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := start(t)
 	conn := w.naive()
@@ -310,6 +319,7 @@ func flipBit(t *testing.T, dir, marker string) {
 
 // The defect: snapshots copied the whole log.
 func TestDefect09CheckpointCopiesTheLog(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := start(t)
 	// 80 MiB are past the 64 MiB after which a checkpoint is due.
@@ -357,6 +367,7 @@ func TestDefect09CheckpointCopiesTheLog(t *testing.T) {
 // The defect: a node that does not lead answered an untyped error, and a client
 // could not find the leader.
 func TestDefect10NotLeaderIsUntyped(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := startStable(t)
 	leader := w.leader()

@@ -13,6 +13,7 @@ import (
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/dnstest"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/pkg/proxy"
 )
 
@@ -20,6 +21,7 @@ import (
 // keeps serving while the name is gone. It follows when all nodes move at once, which only the name reveals.
 // The proxy runs in this process, so that it uses the test's DNS server.
 func TestNodesAreFoundByName(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	testutil.NeedLoopback(t, "127.0.0.2")
 	const name = "logd.test."

@@ -156,7 +156,7 @@ func TestSmokeReadmeTargetsAreRun(t *testing.T) {
 	require.NoError(t, err)
 	for _, line := range docCommands(t, "README.md", "make") {
 		target := strings.Fields(line)[1]
-		require.Contains(t, string(makefile), "\n"+target+": ", line)
-		require.Regexp(t, `(?m)^\s*(stage .*\bmake|test_on_laptop \d+) `+target+`( |$)`, string(ci), line)
+		require.Contains(t, string(makefile), "\n"+target+":", line)
+		require.Regexp(t, `(?m)^\s*stage .*\bmake `+target+`( |$)`, string(ci), line)
 	}
 }

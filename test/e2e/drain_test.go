@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/logd-io/logd/internal/testutil/suite"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/test/harness"
@@ -22,6 +23,7 @@ import (
 // reason, and all answers are true. Every record in the log was acknowledged. Only calls that find the proxy
 // closed fail.
 func TestProxyDrains(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := start(t)
 	p, err := w.AddProxy("principal = \"app\"\ndrain_timeout = \"500ms\"\n")
@@ -104,6 +106,7 @@ func TestProxyDrains(t *testing.T) {
 // TestProxyDrainsWithoutALeader: a proxy holds records that no node takes, and a command asks it to drain. It
 // ends in time, and reports that the records were not sent.
 func TestProxyDrainsWithoutALeader(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := start(t)
 	p, err := w.AddProxy("drain_timeout = \"500ms\"\n")

@@ -24,6 +24,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/descriptorpb"
 
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/test/harness"
 	"github.com/logd-io/logd/test/promises"
 )
@@ -31,6 +32,7 @@ import (
 // Nodes and proxies still have the HTTP routes, gRPC methods and JSON keys of the last release, as docs/promises.md
 // promises.
 func TestReleasedEndpoints(t *testing.T) {
+	suite.Join(t, "heavy")
 	t.Parallel()
 	withPprof := func(o *harness.Options) {
 		o.NodeConfig = "admin { pprof = true }\n"

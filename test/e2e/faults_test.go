@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/test/harness"
 )
 
@@ -26,6 +27,7 @@ func TestSmokeLeaderKilled(t *testing.T) {
 }
 
 func TestFollowerKilled(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := start(t)
 	tr := w.load()
@@ -42,6 +44,7 @@ func TestFollowerKilled(t *testing.T) {
 // Clients notice a proxy's death: calls in progress have an unknown outcome. No acknowledged record is lost,
 // and none is duplicated.
 func TestProxyKilled(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := start(t)
 	tr := w.load()
@@ -59,6 +62,7 @@ func TestProxyKilled(t *testing.T) {
 
 // A leader that is paused for 10 s and then resumes must find that it has lost leadership.
 func TestLeaderPaused(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := start(t)
 	tr := w.load()
@@ -76,6 +80,7 @@ func TestLeaderPaused(t *testing.T) {
 }
 
 func TestAllNodesKilledAtOnce(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := start(t)
 	tr := w.load()
@@ -95,6 +100,7 @@ func TestAllNodesKilledAtOnce(t *testing.T) {
 
 // A naive client does not notice a rolling restart with SIGTERM.
 func TestRollingRestart(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := start(t)
 	tr := w.load()
@@ -110,6 +116,7 @@ func TestRollingRestart(t *testing.T) {
 }
 
 func TestNodeJoinsRunningCluster(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := start(t)
 	tr := w.load()
@@ -130,6 +137,7 @@ func (w *world) awaitVoter(id string) {
 // A node with a wiped disk is a new node under the old name. It is refused until the old id is removed, and
 // then admitted under its new id.
 func TestWipedNodeRejoins(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := start(t)
 	tr := w.load()

@@ -1,5 +1,3 @@
-//go:build system
-
 package e2e_test
 
 import (
@@ -15,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/test/harness"
 )
@@ -22,6 +21,7 @@ import (
 // On ext4 with a journal, a sync of the log flushes the disk once. Without zeros ahead of the log's end it takes two
 // flushes.
 func TestSystemACommitIsOneFlush(t *testing.T) {
+	suite.Join(t, "system")
 	t.Parallel()
 	if out, err := exec.CommandContext(t.Context(), "losetup", "--find").CombinedOutput(); err != nil {
 		t.Skipf("the test needs a loop device: %v: %s", err, out)

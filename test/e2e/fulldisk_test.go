@@ -1,5 +1,3 @@
-//go:build system
-
 package e2e_test
 
 import (
@@ -20,6 +18,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/logd-io/logd/internal/testutil/suite"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/test/harness"
@@ -166,6 +165,7 @@ func startSmallDisks(t *testing.T, programs string) *smallDiskWorld {
 // the leader's and a follower's. Nodes are killed and restarted on a completely full disk. Produces are refused
 // in time, reads and Raft continue, and everything resumes by itself once there is room.
 func TestSystemFullDisk(t *testing.T) {
+	suite.Join(t, "system")
 	t.Parallel()
 	if !inOwnNetwork(t) {
 		return
@@ -269,6 +269,7 @@ func TestSystemFullDisk(t *testing.T) {
 
 // The programs of format 2 fill the disks. Migration then has far less free space than its packs take, and survives a kill.
 func TestUpgradeOlderWithFullDisks(t *testing.T) {
+	suite.Join(t, "upgrade-older")
 	t.Parallel()
 	old := programsBeforePacks(t)
 	if !inOwnNetwork(t) {

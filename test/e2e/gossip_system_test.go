@@ -1,5 +1,3 @@
-//go:build system
-
 package e2e_test
 
 import (
@@ -11,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/test/harness"
 )
@@ -63,6 +62,7 @@ func (w *world) awaitFailedMembers(n *harness.Node, want int) {
 // Raft stay open. That includes a leader that has restarted and never saw the node in gossip. The node stays,
 // keeps its vote and does its work. There is no election, and clients notice nothing.
 func TestSystemGossipBlocked(t *testing.T) {
+	suite.Join(t, "system")
 	t.Parallel()
 	needNft(t)
 	if !inOwnNetwork(t) {
@@ -133,6 +133,7 @@ func TestSystemGossipBlocked(t *testing.T) {
 // Without any UDP the cluster forms and the proxy finds it. The death of a node is noticed, and the node comes
 // back. Every process reports what is wrong with the network.
 func TestSystemUDPBlocked(t *testing.T) {
+	suite.Join(t, "system")
 	t.Parallel()
 	needNft(t)
 	if !inOwnNetwork(t) {

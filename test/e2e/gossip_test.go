@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/test/harness"
 )
 
@@ -69,6 +70,7 @@ func (w *world) requireRaftUnchanged(f func()) {
 // A node is repeatedly paused until gossip considers it failed, and then resumed. No node is removed, there is
 // no election, and clients notice nothing.
 func TestGossipFlaps(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := startStable(t)
 	tr := w.load()
@@ -93,6 +95,7 @@ func TestGossipFlaps(t *testing.T) {
 // A node and a proxy that can reach no address in retry_join find the others through their gossip snapshot,
 // even when it is damaged.
 func TestRejoinFromTheSnapshot(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := prepare(t, nil)
 	proxyDir := filepath.Join(t.TempDir(), "proxy")
@@ -183,6 +186,7 @@ func TestRejoinFromTheSnapshot(t *testing.T) {
 
 // A host name that is too long for a node's gossip data is refused, and the error names the setting.
 func TestOverlongHostsAreRefused(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := prepare(t, nil)
 	long := strings.Repeat("a.", 127)

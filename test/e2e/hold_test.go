@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/logd-io/logd/internal/testutil/suite"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/test/harness"
@@ -61,6 +62,7 @@ func (l *outcomeCounts) count(reason apierr.Reason) int {
 // there once, and any other at most once. A record that is repeated with its request id, through any proxy, is there
 // once.
 func TestErrorsAfterHoldTimeoutAreAccurate(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := prepare(t, nil)
 	hold := "principal = \"app\"\nproduce {\n  hold_timeout = \"700ms\"\n}\n"

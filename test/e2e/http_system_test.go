@@ -1,5 +1,3 @@
-//go:build system
-
 package e2e_test
 
 import (
@@ -16,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/internal/testutil/txntest"
 	"github.com/logd-io/logd/pkg/devcluster"
 	"github.com/logd-io/logd/pkg/devcluster/clustertest"
@@ -55,6 +54,7 @@ func (u httpUser) localize(text string) string {
 
 //docs:run docs/ops/security.md token
 func TestSystemHTTP(t *testing.T) {
+	suite.Join(t, "system")
 	t.Parallel()
 	const python = "/usr/bin/python3" // Debian's Python, which finds the python3-grpcio package
 	w := prepare(t, nil, withLongHeartbeat)

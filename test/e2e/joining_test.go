@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/replica/store/datadir"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/pkg/vfs"
 )
@@ -28,6 +29,7 @@ func (w *world) removePeer(id string) {
 
 // A node with the data of another cluster is kept out, and says which cluster the data belongs to.
 func TestDataOfAnotherCluster(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := start(t)
 	first := w.awaitCluster(w.Nodes...)
@@ -71,6 +73,7 @@ func TestDataOfAnotherCluster(t *testing.T) {
 // Names in retry_join that do not resolve delay nothing. Go's resolver rejects a name in .onion without asking a
 // name server, so the test needs no network.
 func TestNamesThatDoNotResolve(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := prepareNodes(t, 3)
 	for _, n := range w.Nodes {
@@ -84,8 +87,8 @@ func TestNamesThatDoNotResolve(t *testing.T) {
 // An id that an operator removed cannot rejoin, whether its node was down or running during the removal. In both cases
 // the node reports that it was removed. With its data wiped, it rejoins as a new node.
 func TestLongARemovedIDStaysOut(t *testing.T) {
+	suite.Join(t, "long")
 	t.Parallel()
-	long(t)
 	w := start(t)
 	uuid := w.awaitCluster(w.Nodes...)
 	n := w.follower()
@@ -135,6 +138,7 @@ func TestLongARemovedIDStaysOut(t *testing.T) {
 // A follower that is asked to admit a node names the leader, and changes nothing. The node finds the leader
 // while leadership moves.
 func TestJoinThroughFollowers(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := startStable(t)
 	uuid := w.awaitCluster(w.Nodes...)

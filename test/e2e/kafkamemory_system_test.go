@@ -1,5 +1,3 @@
-//go:build system
-
 package e2e_test
 
 import (
@@ -22,6 +20,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/logd-io/logd/internal/testutil/kafkabatch"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/test/harness"
 )
@@ -31,6 +30,7 @@ var kafkaCrowdSize = flag.Int("kafka-connections", 500, "the connections of Test
 // KF9. The proxy has the budget and the GOMEMLIMIT that it takes in a container of 256 MiB. Its connections send the
 // largest batches and decompression bombs, stall, or never read, while one more client writes and reads.
 func TestSystemKafkaClientsStayWithinASidecarsMemory(t *testing.T) {
+	suite.Join(t, "kafka-memory")
 	// Not parallel: it saturates the disk and the CPU.
 	w := prepareFor(t, nil, 10*time.Minute, func(o *harness.Options) {
 		o.Nodes = 1

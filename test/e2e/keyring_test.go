@@ -14,6 +14,7 @@ import (
 
 	"github.com/logd-io/logd/internal/cluster/membership"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/test/harness"
 )
 
@@ -29,6 +30,7 @@ type ringKey struct {
 // node and a proxy during the rotation and after it. Clients notice nothing, and no running member is ever considered
 // failed.
 func TestGossipKeyRotatesUnderLoad(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := startStable(t)
 	// The load does not go through the proxy that is restarted.
@@ -113,6 +115,7 @@ func TestGossipKeyRotatesUnderLoad(t *testing.T) {
 
 // TestGossipIsEncrypted: neither program starts without a gossip key.
 func TestGossipIsEncrypted(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := prepare(t, nil)
 	for program, config := range map[string]string{"logd": w.Nodes[0].Config, "logproxy": w.proxy.Config} {

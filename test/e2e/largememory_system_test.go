@@ -1,5 +1,3 @@
-//go:build system
-
 package e2e_test
 
 import (
@@ -18,6 +16,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -34,6 +33,7 @@ const (
 // The proxy has the budget and the GOMEMLIMIT that it takes in a container of 256 MiB. Each reader has a topic of its own,
 // so they share nothing. The values are zeros, which take six bytes each in JSON.
 func TestSystemKafkaClientsStayWithinASidecarsMemoryWithLargeRecords(t *testing.T) {
+	suite.Join(t, "kafka-memory")
 	// Not parallel: it saturates the disk and the CPU.
 	w := prepareFor(t, nil, 10*time.Minute, func(o *harness.Options) {
 		o.Nodes = 1

@@ -23,6 +23,7 @@ import (
 
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/gobuild"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/test/harness"
@@ -35,18 +36,12 @@ var bin string
 // binVariable is the environment variable that names a folder with programs that are built already.
 const binVariable = "LOGD_TEST_BIN"
 
-// smokeTests matches the tests that run with -short. make test-e2e skips them.
-const smokeTests = "^Test(Released|Smoke)"
-
 func TestMain(m *testing.M) {
 	if filepath.Base(os.Args[0]) == "curl" { // stand in for curl in a runbook if this machine has none
 		os.Exit(curl(os.Args[1:]))
 	}
 	flag.Parse()
 	setDefault("test.parallel", strconv.Itoa(testsAtOnce()))
-	if testing.Short() {
-		setDefault("test.run", smokeTests)
-	}
 	bin = os.Getenv(binVariable)
 	if bin != "" {
 		os.Exit(m.Run())
@@ -65,7 +60,7 @@ func TestMain(m *testing.M) {
 // An idle cluster still takes up to a tenth of a core. The upper limit is for the disk, which all clusters share.
 func testsAtOnce() int {
 	perCore := 4
-	if testutil.Race || testing.Short() { // with -short, other packages are tested meanwhile
+	if testutil.Race || !suite.IsChosen("e2e") { // in make test and make test-all, other packages are tested meanwhile
 		perCore = 2
 	}
 	return min(perCore*runtime.GOMAXPROCS(0), 24)
@@ -100,14 +95,6 @@ func curl(args []string) int {
 		return 7
 	}
 	return 0
-}
-
-// long marks a test that would take minutes with the race detector. Its name begins with TestLong.
-func long(t *testing.T) {
-	t.Helper()
-	if testutil.Race {
-		t.Skip("make test-long runs it, without the race detector")
-	}
 }
 
 // waitTimeout is how long anything may take before a test gives up. No test asserts a time, so this only ends a

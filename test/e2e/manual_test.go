@@ -1,5 +1,3 @@
-//go:build system
-
 package e2e_test
 
 import (
@@ -18,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/test/harness"
 )
 
@@ -37,6 +36,7 @@ import (
 //docs:run docs/*/*.md dev, dev fails, dev background, dev server
 //docs:run pkg/audit/DESIGN.md dev
 func TestSystemManual(t *testing.T) {
+	suite.Join(t, "system")
 	t.Parallel()
 	tools := toolsMark + "=" + filepath.Dir(clientTool(t, "grpcurl"))
 	for _, doc := range repoFiles(t, ".md") {

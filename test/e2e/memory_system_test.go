@@ -1,5 +1,3 @@
-//go:build system
-
 package e2e_test
 
 import (
@@ -25,6 +23,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/test/harness"
@@ -38,6 +37,7 @@ const (
 // A proxy and a node run in containers with memory limits, and without a setting for memory. Each call of a burst
 // succeeds or gets OVERLOADED, and all memory is released afterwards.
 func TestSystemBurstsStayWithinAContainersMemory(t *testing.T) {
+	suite.Join(t, "system")
 	// Not parallel: it saturates the disk and the CPU.
 	testutil.NeedDocker(t)
 	w := prepareFor(t, nil, 10*time.Minute, func(o *harness.Options) { o.Nodes = 1 })

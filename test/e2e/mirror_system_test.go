@@ -1,5 +1,3 @@
-//go:build system
-
 package e2e_test
 
 import (
@@ -19,6 +17,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/logd-io/logd/internal/testutil/suite"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"
@@ -41,6 +40,7 @@ func startTwoClusters(t *testing.T, nodes int, limit time.Duration) (a, b *world
 // Producers write atomic batches while the mirror and the leaders are killed, and continue through the
 // promotion. LOGD_TEST_MIRROR_KILLS=1000 is the full test.
 func TestSystemMirrorSurvivesKills(t *testing.T) {
+	suite.Join(t, "system")
 	t.Parallel()
 	kills, err := strconv.Atoi(cmp.Or(os.Getenv("LOGD_TEST_MIRROR_KILLS"), "36"))
 	require.NoError(t, err)
@@ -154,6 +154,7 @@ type mirrorRunbook struct {
 
 //docs:run docs/ops/mirror.md mirror, mirror until
 func TestSystemMirrorRunbook(t *testing.T) {
+	suite.Join(t, "system")
 	t.Parallel()
 	d := &mirrorRunbook{t: t, dir: t.TempDir()}
 	d.a, d.b, d.source = startTwoClusters(t, 1, 4*time.Minute)

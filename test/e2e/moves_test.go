@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/test/harness"
 )
@@ -40,6 +41,7 @@ func updateChecksum(s uint64, value []byte) uint64 { return crc64.Update(s, crcT
 // LOGD_MOVES=1000 runs until there have been that many moves. Without it the test lasts 20 seconds.
 // LOGD_MOVES_SEED repeats a run's order of events.
 func TestStreamsMove(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	const shared, unshared = 10, 30
 	length, moves, limit := 20*time.Second, 0.0, 4*time.Minute

@@ -1,5 +1,3 @@
-//go:build system
-
 package e2e_test
 
 import (
@@ -13,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/test/harness"
 )
@@ -94,6 +93,7 @@ func (w *world) readdress(h *hosts, dns *hostsFile, n *harness.Node, i int) {
 // Nodes are known by name, and the names move to other addresses: those of a follower and of the leader under
 // load, and then all at once. No configuration changes.
 func TestSystemHostNamesChangeAddress(t *testing.T) {
+	suite.Join(t, "system")
 	t.Parallel()
 	if !inOwnNetwork(t) {
 		return
@@ -152,6 +152,7 @@ func (w *world) servers(n *harness.Node) []*logv1.Server {
 // A node and a proxy are started before their names have an address. They say so, and
 // wait.
 func TestSystemHostNamesResolveLate(t *testing.T) {
+	suite.Join(t, "system")
 	t.Parallel()
 	if !inOwnNetwork(t) {
 		return

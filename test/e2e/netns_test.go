@@ -1,5 +1,3 @@
-//go:build system
-
 package e2e_test
 
 import (
@@ -25,7 +23,7 @@ func inOwnNetwork(t *testing.T, env ...string) bool {
 		return true
 	}
 	if os.Geteuid() != 0 {
-		t.Skip("network namespaces need root; make test-system says so too")
+		t.Skip("network namespaces need root")
 	}
 	cmd := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v", "-test.timeout=10m")
 	cmd.Env = slices.Concat(os.Environ(), env, []string{mark + "=1", binVariable + "=" + bin})

@@ -13,6 +13,7 @@ import (
 
 	"github.com/logd-io/logd/internal/clients/cli/clitest"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/test/harness"
 )
@@ -21,6 +22,7 @@ import (
 // days to form. A sidecar sends READY=1 once an application that starts after it can use the log. Both report what they
 // wait for, when they have reloaded, and that they are stopping.
 func TestServiceManager(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := prepare(t, nil)
 	node, sidecar := w.Nodes[0], w.proxy

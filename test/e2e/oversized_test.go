@@ -8,11 +8,13 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/logd-io/logd/internal/testutil/suite"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/test/harness"
 )
 
 func TestRecordsBeforeAnOversizedMessageGetResponses(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	const before = 200
 	w := prepare(t, nil, func(opt *harness.Options) { opt.Nodes = 1 })

@@ -1,5 +1,3 @@
-//go:build system
-
 package e2e_test
 
 import (
@@ -15,10 +13,13 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"golang.org/x/sys/unix"
+
+	"github.com/logd-io/logd/internal/testutil/suite"
 )
 
-// KF1 to KF6 hold for Kafka's producers and an eager group through network partitions. Only make chaos runs this test.
+// KF1 to KF6 hold for Kafka's producers and an eager group through network partitions. Only make test-chaos runs this test.
 func TestChaosOverKafkaInASplitNetwork(t *testing.T) {
+	suite.Join(t, "chaos")
 	t.Parallel()
 	if !inOwnNetwork(t) {
 		return

@@ -1,11 +1,14 @@
-//go:build system
-
 package e2e_test
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/logd-io/logd/internal/testutil/suite"
+)
 
 // Calls on keys stay linearizable while the proxy can reach a leader that its peers have replaced.
 func TestSystemKeysThroughPartitions(t *testing.T) {
+	suite.Join(t, "system")
 	t.Parallel()
 	if !inOwnNetwork(t) {
 		return

@@ -1,5 +1,3 @@
-//go:build system
-
 package e2e_test
 
 import (
@@ -9,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/test/harness"
 )
 
@@ -55,6 +54,7 @@ func (w *world) awaitStepDown(n *harness.Node) {
 
 // A leader is cut off from all other hosts. The others continue, and it comes back as a follower with the same log.
 func TestSystemLeaderIsolated(t *testing.T) {
+	suite.Join(t, "system")
 	t.Parallel()
 	if !inOwnNetwork(t) {
 		return
@@ -76,6 +76,7 @@ func TestSystemLeaderIsolated(t *testing.T) {
 
 // The leader cannot reach one follower, which can reach it. Nothing is lost, and there is one leader at the end.
 func TestSystemOneWayCut(t *testing.T) {
+	suite.Join(t, "system")
 	t.Parallel()
 	if !inOwnNetwork(t) {
 		return
@@ -108,6 +109,7 @@ func TestSystemOneWayCut(t *testing.T) {
 // Both followers are cut off. Nothing can be acknowledged, so the proxy holds the produces. When the followers
 // are back, every held produce is answered.
 func TestSystemMajorityLost(t *testing.T) {
+	suite.Join(t, "system")
 	t.Parallel()
 	if !inOwnNetwork(t) {
 		return

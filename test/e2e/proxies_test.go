@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/logd-io/logd/internal/testutil/suite"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/test/harness"
@@ -57,6 +58,7 @@ func (w *world) dialLossy(addr string) (*grpc.ClientConn, *atomic.Bool) {
 
 // Clients use several proxies with one principal, and one more proxy with another.
 func TestSeveralProxies(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := prepare(t, nil)
 	r := history.NewRecorder()

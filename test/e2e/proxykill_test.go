@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/logd-io/logd/internal/testutil/suite"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/test/harness"
 )
@@ -34,6 +35,7 @@ func startTwoProxies(t *testing.T) (w *world, proxies [2]*harness.Proxy, clients
 // through any proxy until they get an answer. Each record is in the log once, at its acknowledged offset, and
 // in its client's order.
 func TestProxiesKilledUnderLoad(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w, proxies, clients := startTwoProxies(t)
 	const producers = 16
@@ -107,6 +109,7 @@ func TestProxiesKilledUnderLoad(t *testing.T) {
 // The limit of P3: if a proxy dies before it responds, and the client retries the request without a request id, the
 // record is in the log twice. docs/guarantees.md says so.
 func TestWithoutARequestIDAtLeastOnce(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w, proxies, clients := startTwoProxies(t)
 	conn, dropReplies := w.dialLossy(proxies[0].Addr)

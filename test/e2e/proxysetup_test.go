@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/test/harness"
 )
 
@@ -55,6 +56,7 @@ func (w *world) gossipKeyFile() string {
 }
 
 func TestAProxyWithoutAFileReadsInItsZone(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := prepare(t, nil, withLongHeartbeat)
 	for _, n := range w.Nodes {
@@ -81,6 +83,7 @@ func TestAProxyWithoutAFileReadsInItsZone(t *testing.T) {
 }
 
 func TestAProxyWaitsForItsJoinList(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := start(t)
 	file := filepath.Join(w.Dir(), "join.hcl")
@@ -95,6 +98,7 @@ func TestAProxyWaitsForItsJoinList(t *testing.T) {
 }
 
 func TestASidecarWhoseCallsAreAllDeniedIsNotReady(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	p := prepareACLCluster(t, strings.Replace(aliceAndBobPolicy, "g, proxy1, speakers\n", "", 1))
 	require.NoError(t, p.Start())
@@ -110,6 +114,7 @@ func TestASidecarWhoseCallsAreAllDeniedIsNotReady(t *testing.T) {
 }
 
 func TestTheLeanMetricsServeTheShippedAlerts(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := start(t)
 	lean := w.startProxyFromFlags("-admin-metrics", "lean", "-gossip-retry-join", w.Nodes[0].Gossip, "-gossip-key-file", w.gossipKeyFile())

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil/suite"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/test/harness"
 )
@@ -56,6 +57,7 @@ func (w *world) requireRefusedStart(n *harness.Node, nonVoter bool, why string) 
 
 // A read replica that starts with the voters joins them, and keeps its role through every failure.
 func TestAReadReplicaUnderLoad(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	const grace = time.Second
 	w := prepare(t, nil, func(o *harness.Options) { o.NodeConfig = fmt.Sprintf("autopilot { dead_server_grace = %q }\n", grace) })
@@ -90,6 +92,7 @@ func TestAReadReplicaUnderLoad(t *testing.T) {
 
 // If all voters are lost, logd recover makes the read replica the voter of a new cluster.
 func TestRecoverFromAReadReplica(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := prepare(t, nil)
 	far := w.addReadReplica()
@@ -112,6 +115,7 @@ func TestRecoverFromAReadReplica(t *testing.T) {
 
 // No leader takes a read replica before the switch of the format, so none of the last release can promote it.
 func TestUpgradeLatestKeepsAReadReplicaOut(t *testing.T) {
+	suite.Join(t, "upgrade")
 	t.Parallel()
 	old := oldPrograms(t)
 	w := prepare(t, nil, func(o *harness.Options) { o.Bin = old })
@@ -147,6 +151,7 @@ func bytesWritten(t *testing.T, p *harness.Process) (n int64) {
 
 // The manual's figures come from this test, with -v.
 func TestReadsOfAReplicaCostTheLeaderAlmostNothing(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	const records, size, passes = 20_000, 1000, 25
 	w := prepare(t, nil, withLongHeartbeat)

@@ -1,5 +1,3 @@
-//go:build system
-
 package e2e_test
 
 import (
@@ -15,6 +13,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/test/harness"
 )
 
@@ -25,6 +24,7 @@ const (
 )
 
 func TestSystemRecipeOutbox(t *testing.T) {
+	suite.Join(t, "system")
 	t.Parallel()
 	o := &outboxRecipe{recipeUser: newRecipeUser(t, findInitdb+"; python3 -c 'import psycopg'")}
 	o.startPostgres()

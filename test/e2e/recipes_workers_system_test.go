@@ -1,5 +1,3 @@
-//go:build system
-
 package e2e_test
 
 import (
@@ -9,10 +7,12 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/test/harness"
 )
 
 func TestSystemRecipeWorkers(t *testing.T) {
+	suite.Join(t, "system")
 	t.Parallel()
 	for _, language := range []struct{ chapter, program, file string }{{"Python", "python3", "worker.py"}, {"Node", "node", "worker.mjs"}} {
 		t.Run(language.chapter, func(t *testing.T) {

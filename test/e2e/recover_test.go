@@ -11,6 +11,7 @@ import (
 
 	"github.com/logd-io/logd/internal/replica/export"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/test/exporttest"
 	"github.com/logd-io/logd/test/harness"
 )
@@ -24,6 +25,7 @@ func (w *world) logd(args ...string) string {
 // Two of three nodes are gone permanently. The third continues with all its data as a new cluster, which new nodes
 // can join and old ones cannot talk to.
 func TestRecoverAfterTheMajorityIsLost(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := start(t)
 	tr := w.load()
@@ -77,6 +79,7 @@ func TestRecoverAfterTheMajorityIsLost(t *testing.T) {
 // A backup taken under load has every record that was acknowledged before it. It matches the disk of a stopped
 // node bit for bit, and can begin a new cluster in which its records have the same offsets.
 func TestBackupAndRestore(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := start(t)
 	tr := w.load()

@@ -24,6 +24,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/internal/testutil/tlstest"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/pkg/tlsconf"
@@ -33,6 +34,7 @@ import (
 // An unauthorized caller is refused with a clear error, and other clients do not notice. Each case tries a
 // node's RPC port while the cluster is under load.
 func TestUnauthorizedCallersAreRefused(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	// The timeout ends the silent connection. On a busy machine, a shorter one would also cut off honest handshakes.
 	w := prepare(t, nil, withLongHeartbeat, func(o *harness.Options) { o.NodeConfig = "limits {\n  handshake_timeout = \"5s\"\n}\n" })

@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil/suite"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
 	"github.com/logd-io/logd/test/harness"
@@ -15,6 +16,7 @@ import (
 // The three nodes of a released cluster start on their data at new addresses, and have all of its state. That holds
 // also after the current code has rewritten the packs, and on a node that joins. Each archive's README.md describes its data.
 func TestReleasedClusters(t *testing.T) {
+	suite.Join(t, "heavy")
 	t.Parallel()
 	for archive, format := range map[string]int{format3Cluster: newestFormat, format4Cluster: newestFormat, format5Cluster: 5} {
 		t.Run(filepath.Base(archive), func(t *testing.T) {

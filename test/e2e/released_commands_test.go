@@ -14,6 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil/suite"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
 	"github.com/logd-io/logd/pkg/mirror"
@@ -24,6 +25,7 @@ import (
 // The commands for topics, cursors, queues, mirrors and stored data still print the JSON keys of the last release, and
 // a mirror has its admin routes. Each cluster has one node, so that no election fails a command.
 func TestReleasedTopicCommands(t *testing.T) {
+	suite.Join(t, "heavy")
 	t.Parallel()
 	single := func(o *harness.Options) { o.Nodes = 1 }
 	w, target := prepare(t, nil, single), prepare(t, nil, single)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil/suite"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"
@@ -57,6 +58,7 @@ func readStoredContents(t *testing.T, dir string) *storedContents {
 
 // A released cluster with topics, cursors and queues opens with all of its state, and so does its backup.
 func TestReleasedFormat2(t *testing.T) {
+	suite.Join(t, "heavy")
 	t.Parallel()
 	dir := extract(t, format2Cluster)
 	want := readStoredContents(t, dir)

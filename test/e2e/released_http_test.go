@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/test/harness"
 	"github.com/logd-io/logd/test/promises"
 )
@@ -26,6 +27,7 @@ const (
 // The proxy's HTTP API still describes what the last release described. It also responds to the same requests with the
 // same statuses, headers, JSON keys and reasons.
 func TestReleasedHTTP(t *testing.T) {
+	suite.Join(t, "heavy")
 	t.Parallel()
 	w := prepareManaged(t)
 	w.up()

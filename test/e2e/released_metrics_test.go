@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/test/harness"
 	"github.com/logd-io/logd/test/promises"
 )
@@ -27,6 +28,7 @@ var unprovoked = regexp.MustCompile(strings.Join([]string{
 // Raft, serf and memberlist report to global sinks, under keys that are plain strings. Another version of a library can
 // therefore leave a metric at zero although everything compiles.
 func TestLibraryMetricsMove(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	still, library := map[string]bool{}, regexp.MustCompile(`^logd_(raft|serf|gossip)_|^logproxy_(serf_joins|gossip_udp)_`)
 	for _, line := range promises.Released(t, "metrics") {

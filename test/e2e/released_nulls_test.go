@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil/suite"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"
@@ -26,6 +27,7 @@ var storedNullKeys = map[string]string{"plain": "value", "only-null": "", "then-
 // Up to format 4, a null value in a topic with keys = newest is a value. From format 5 on, it deletes its key. No
 // migration may apply that rule to the stored records.
 func TestReleasedNullValues(t *testing.T) {
+	suite.Join(t, "heavy")
 	t.Parallel()
 	oneNode := func(o *harness.Options) { o.Nodes = 1 }
 	importBackup := func(t *testing.T, backup string) *world {

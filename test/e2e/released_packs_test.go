@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"
@@ -22,6 +23,7 @@ import (
 // The current programs find the packs, keys, jobs, partitions, groups and transactions of each release: in its data directory, its backup and its bucket.
 // They then deliver the jobs, and accept new writes. writeSample makes the archives.
 func TestReleasedPacks(t *testing.T) {
+	suite.Join(t, "heavy")
 	t.Parallel()
 	if release := os.Getenv("LOGD_TEST_RELEASE"); release != "" {
 		writeSample(t, filepath.Join(releasedData, "packs", release+".tar.gz"))

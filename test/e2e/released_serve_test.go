@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/pkg/client"
 	"github.com/logd-io/logd/test/harness"
 	"github.com/logd-io/logd/test/promises"
@@ -22,6 +23,7 @@ import (
 // logd serve still has the gRPC methods and admin routes of the last release. The commands for keys, jobs, partitions, groups,
 // audits, erasing and the bucket still have their JSON keys and exit codes.
 func TestReleasedServe(t *testing.T) {
+	suite.Join(t, "heavy")
 	t.Parallel()
 	server, _ := startSampleStore(t)
 	s := startServe(t, bucketEnv(server))

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/logd-io/logd/internal/testutil/suite"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/test/harness"
@@ -40,6 +41,7 @@ const (
 // Data that a release has stored opens completely. Every record is unchanged, producers and request ids are known,
 // the log accepts new records and topics, and a node that joins gets all of it.
 func TestReleasedData(t *testing.T) {
+	suite.Join(t, "heavy")
 	t.Parallel()
 	if release := os.Getenv("LOGD_TEST_RELEASE"); release != "" {
 		writeReleaseArchive(t, filepath.Join(releasedData, release+".tar.gz"))
@@ -100,6 +102,7 @@ func TestReleasedData(t *testing.T) {
 // The three nodes of a released cluster start on their data at new addresses, migrate it, and a fourth joins them. The
 // archive has a directory for each node, and the records that the release read from them.
 func TestReleasedCluster(t *testing.T) {
+	suite.Join(t, "heavy")
 	t.Parallel()
 	w, dir := prepare(t, nil), t.TempDir()
 	want := unpack(t, format1Cluster, dir)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil/suite"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
 	"github.com/logd-io/logd/test/harness"
@@ -19,6 +20,7 @@ var storedTopics = []string{"early", "late"}
 
 // The current programs open the data directory of each release and find its topics, cursors and queues intact.
 func TestReleasedTopics(t *testing.T) {
+	suite.Join(t, "heavy")
 	t.Parallel()
 	if release := os.Getenv("LOGD_TEST_RELEASE"); release != "" {
 		storeTopics(t, filepath.Join(releasedData, "topics", release+".tar.gz"))

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/pkg/proxy"
 	"github.com/logd-io/logd/test/harness"
 )
@@ -33,6 +34,7 @@ func (w *world) retire(n *harness.Node) {
 // Every node is replaced in turn, including the nodes in the proxy's configuration. Naive clients notice
 // nothing.
 func TestEveryNodeIsReplaced(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := start(t)
 	tr := w.load()
@@ -65,6 +67,7 @@ func TestEveryNodeIsReplaced(t *testing.T) {
 
 // Three nodes become five, and then three again. Two of the original nodes leave, one of them the leader.
 func TestClusterGrowsAndShrinks(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := start(t)
 	tr := w.load()

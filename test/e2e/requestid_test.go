@@ -6,6 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/logd-io/logd/internal/testutil/suite"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 )
@@ -13,6 +14,7 @@ import (
 // The cluster refuses a request id that was already used for a different record. This holds through a proxy, directly
 // at the leader, and after a leadership transfer.
 func TestAReusedRequestIDIsRefused(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := startStable(t)
 	try := func(c logv1.LogClient, value string) (uint64, error) {

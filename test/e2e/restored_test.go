@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/replica/consensus/election"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/pkg/vfs"
 	"github.com/logd-io/logd/test/harness"
 )
@@ -58,6 +59,7 @@ func (w *world) restoreMachine(tr *traffic) (complete, restored *harness.Node) {
 
 // No acknowledged record is lost if the node with the complete log returns.
 func TestAMachineIsRestoredFromACopy(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := start(t)
 	tr := w.load()
@@ -68,6 +70,7 @@ func TestAMachineIsRestoredFromACopy(t *testing.T) {
 }
 
 func TestAnOperatorForcesTheVoteOfARestoredNode(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := start(t)
 	complete, restored := w.restoreMachine(w.load())

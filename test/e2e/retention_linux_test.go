@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 
+	"github.com/logd-io/logd/internal/testutil/suite"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/test/harness"
@@ -35,6 +36,7 @@ func dirSize(dir string) (bytes int64) {
 // that keeps up notices nothing, and a late one is told where the log begins. A node that lost its disk comes
 // back with the remaining records.
 func TestRetentionBySize(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	const (
 		size     = 1 << 20

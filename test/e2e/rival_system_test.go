@@ -1,16 +1,17 @@
-//go:build system
-
 package e2e_test
 
 import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/internal/testutil/suite"
 )
 
 // A second process starts on a copy of a running node's data directory while UDP is blocked. The other nodes tell the
 // copy over RPC that they know the node at another address. The copy exits, and the node continues.
 func TestSystemTwoProcessesWithoutUDP(t *testing.T) {
+	suite.Join(t, "system")
 	t.Parallel()
 	needNft(t)
 	if !inOwnNetwork(t) {

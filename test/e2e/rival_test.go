@@ -11,12 +11,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/test/harness"
 )
 
 // When two processes have the same node id, the one on the copied data directory reports the conflict and exits. The
 // original node continues.
 func TestTwoProcessesWithOneID(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	requireCopyExits(startStable(t), bin)
 }

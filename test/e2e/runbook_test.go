@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 )
 
 // applyDirective carries out a runbook's <!-- test: … --> comment, which describes an event that the operator does not
@@ -176,8 +177,8 @@ func (s *site) runChapter(chapter string) {
 //docs:run docs/*/*.md node1, node1 until, node2, node2 until, node2 fails, node3, node3 until, node3 fails
 //docs:run docs/*/*.md node1 node2, node1 node2 node3, node4 node5
 func TestLongClusterRunbook(t *testing.T) {
+	suite.Join(t, "long")
 	t.Parallel()
-	long(t)
 	const setup, setupChapter = "docs/ops/cluster.md", "Set up the cluster"
 	const single = "docs/ops/serve.md" // it begins without a cluster, and has its own test
 	pages, err := fs.Glob(os.DirFS(repo), "docs/*/*.md")

@@ -1,5 +1,3 @@
-//go:build system
-
 package e2e_test
 
 import (
@@ -11,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 )
 
 // The README's container keeps its records and its token when it is killed and replaced. The commands run as written,
@@ -21,6 +20,7 @@ import (
 //docs:run README.md docker
 //docs:run docs/ops/serve.md docker
 func TestSystemPackagedServe(t *testing.T) {
+	suite.Join(t, "packages")
 	testutil.NeedDocker(t)
 	name := "logd-test-" + strings.ToLower(rand.Text())
 	own := strings.NewReplacer("--name logd ", "--name "+name+" ", "exec logd ", "exec "+name+" ", "-v logd:", "-v "+name+":",

@@ -13,10 +13,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/test/harness"
 )
 
 func TestServeEndsWithItsTerminal(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	script, err := exec.LookPath("script")
 	if err != nil || runtime.GOOS != "linux" {
@@ -44,8 +46,8 @@ func TestServeEndsWithItsTerminal(t *testing.T) {
 //
 //docs:run docs/ops/serve.md node1, node1 node2 node3, proxy1
 func TestLongServeManual(t *testing.T) {
+	suite.Join(t, "long")
 	t.Parallel()
-	long(t)
 	for name, chapters := range map[string][]string{
 		"original": {"Grow into a cluster"},
 		"restored": {"Back up and restore", "Grow into a cluster"},

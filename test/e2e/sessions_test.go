@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil/suite"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/test/harness"
@@ -21,6 +22,7 @@ import (
 // that answer. Just before the leader, the test kills a proxy too, which thereby forgets all sessions. Half of the
 // clients use only one proxy, and the others alternate between two. All clients send their position with their calls.
 func TestSessionsOnFollowersThatLag(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := prepare(t, nil, withAppPrincipal, func(o *harness.Options) { o.Heartbeat = time.Second })
 	_, err := w.AddProxy("")

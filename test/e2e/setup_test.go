@@ -1,5 +1,3 @@
-//go:build system
-
 package e2e_test
 
 import (
@@ -17,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/test/harness"
 )
 
@@ -107,6 +106,7 @@ func newMachine(t *testing.T) *machine {
 //docs:run docs/ops/cluster.md local, credentials, node, operator
 //docs:run docs/sidecar/README.md sidecar
 func TestSystemClusterSetup(t *testing.T) {
+	suite.Join(t, "system")
 	t.Parallel()
 	if !inOwnNetwork(t, toolsMark+"="+filepath.Dir(clientTool(t, "grpcurl"))) {
 		return

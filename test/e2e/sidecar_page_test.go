@@ -1,5 +1,3 @@
-//go:build system
-
 package e2e_test
 
 import (
@@ -13,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/test/harness"
 )
 
@@ -21,6 +20,7 @@ import (
 //
 //docs:run docs/sidecar/README.md local
 func TestSystemSidecarPage(t *testing.T) {
+	suite.Join(t, "system")
 	t.Parallel()
 	const page = "docs/sidecar/README.md"
 	tools := filepath.Dir(clientTool(t, "grpcurl"))

@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/test/harness"
 )
@@ -26,6 +27,7 @@ import (
 // A follower runs for 20 ms in every 420, while clients of every protocol read. None of them sees an error. The proxy
 // stops using the follower and says why, and uses it again after it has recovered. A second proxy has avoid_slow = false.
 func TestAStarvedFollowerIsAvoided(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := prepare(t, nil, func(o *harness.Options) { o.Heartbeat = 3 * time.Second })
 	unaware, err := w.AddProxy("consume { avoid_slow = false }")
@@ -68,7 +70,7 @@ func TestAStarvedFollowerIsAvoided(t *testing.T) {
 
 // A follower whose syncs are slow responds to probes at once, but gets every record late.
 func TestLongAFollowerWithASlowDiskIsAvoided(t *testing.T) {
-	long(t)
+	suite.Join(t, "long")
 	t.Parallel()
 	w := prepare(t, nil, func(o *harness.Options) { o.Heartbeat = 3 * time.Second })
 	kafkaAddr := w.Addr(101, 9092)

@@ -21,6 +21,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/test/harness"
 )
 
@@ -113,6 +114,7 @@ func (w *world) requireNoSlowLeader(d time.Duration) []time.Duration {
 
 // I41: a starved leader hands over, and no write fails or is lost.
 func TestAStarvedLeaderHandsOver(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := startStable(t)
 	load := w.load()
@@ -128,6 +130,7 @@ func TestAStarvedLeaderHandsOver(t *testing.T) {
 
 // I41: when all nodes lack CPU alike, no other node would lead better.
 func TestALeaderStaysAmongStarvedNodes(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := startStable(t)
 	load := w.load()
@@ -140,7 +143,7 @@ func TestALeaderStaysAmongStarvedNodes(t *testing.T) {
 
 // The setting turns handovers off, and a reload turns them on again.
 func TestLongASlowLeaderIsKeptOnRequest(t *testing.T) {
-	long(t)
+	suite.Join(t, "long")
 	t.Parallel()
 	const kept = `raft {
   heartbeat_timeout = "3s"
@@ -179,7 +182,7 @@ func (w *world) delaySyncs(n *harness.Node, by time.Duration) {
 
 // I41: the leader stays while all disks are slow, and hands over when only its own is.
 func TestLongALeaderWithASlowDiskHandsOver(t *testing.T) {
-	long(t)
+	suite.Join(t, "long")
 	t.Parallel()
 	w := startStable(t)
 	load := w.load()
@@ -223,7 +226,7 @@ func withSmallLog(opt *harness.Options) { opt.NodeConfig = `retain { size = "256
 
 // I41: full load on a machine that other programs crowd too is ordinary. The test is not parallel, since it saturates the CPU.
 func TestLongFullLoadMovesNoLeader(t *testing.T) {
-	long(t)
+	suite.Join(t, "long")
 	for _, size := range []int{100, 64 << 10} {
 		t.Run(fmt.Sprint(size, " bytes"), func(t *testing.T) {
 			w := startStable(t, withSmallLog)
@@ -262,7 +265,7 @@ func (w *world) limitCPU(n *harness.Node) {
 // I41: a leader that uses up its CPU quota stays while the followers have the same quota, and hands over once they have
 // none. The test is not parallel, since it saturates the CPU.
 func TestLongALeaderUsesUpItsQuota(t *testing.T) {
-	long(t)
+	suite.Join(t, "long")
 	w := startStable(t)
 	slow := w.leader()
 	w.limitCPU(slow)

@@ -22,6 +22,7 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/internal/testutil/tlstest"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -106,6 +107,7 @@ func (w *world) consumeEach(conn *grpc.ClientConn, l smartLog) map[string]int {
 // killed, at most the calls in progress fail, and the client continues with the next leader by itself. The client
 // keeps calling GetServers for as long as its connection to the old leader stays broken.
 func TestSmartClientAtTheNodes(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := startStable(t)
 	leader := w.leader()
@@ -159,6 +161,7 @@ func TestSmartClientAtTheNodes(t *testing.T) {
 // is killed. A client that calls GetServers after a refusal, and one that finds the leader by health checks, continue
 // as well.
 func TestSmartClientsWhenLeadershipMoves(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := startStable(t)
 	creds := w.standardTLS()
@@ -213,6 +216,7 @@ func (w *world) transferLeadership() {
 // (b) Behind a proxy, which lists itself as the only server and leader: the client never sees a lagging follower, and
 // a dead leader causes a pause but no error.
 func TestSmartClientBehindAProxy(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	for name, listener := range map[string]string{"tcp": "", "unix": "unix://" + filepath.Join(shortDir(t), "p.sock")} {
 		t.Run(name, func(t *testing.T) {
@@ -287,6 +291,7 @@ func shortDir(t *testing.T) string {
 // (c) The client asks a proxy for the nodes, and no record goes through the proxy. The proxy knows the next
 // leader before the client asks, whichever node has died.
 func TestSmartClientDiscoversNodesThroughAProxy(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := prepare(t, nil, withLongHeartbeat)
 	directory, err := w.AddProxy(`get_servers = "cluster"`)

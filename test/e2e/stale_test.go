@@ -1,17 +1,18 @@
-//go:build system
-
 package e2e_test
 
 import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/internal/testutil/suite"
 )
 
 // The followers are cut off from their leader, but the proxy can still reach it. The old leader acknowledges none of
 // the records that it receives before it notices the partition, and its answers about the end of the log are not
 // trusted. Clients see only a pause.
 func TestSystemLeaderLostByFollowersOnly(t *testing.T) {
+	suite.Join(t, "system")
 	t.Parallel()
 	if !inOwnNetwork(t) {
 		return

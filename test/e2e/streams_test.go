@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/test/harness"
 	"github.com/logd-io/logd/test/history"
@@ -21,6 +22,7 @@ import (
 // clients abandon calls in every phase. The proxy's memory stays bounded, and every tail continues. When all clients
 // have left, the proxy and the nodes hold no resources for them.
 func TestManyStreams(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := start(t)
 	r := history.NewRecorder()

@@ -1,5 +1,3 @@
-//go:build system
-
 package e2e_test
 
 import (
@@ -14,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 
@@ -68,6 +67,7 @@ func (u stubUser) order(value string) {
 }
 
 func TestSystemPythonHello(t *testing.T) {
+	suite.Join(t, "system")
 	t.Parallel()
 	u := newStubUser(t)
 	u.w.up()
@@ -77,6 +77,7 @@ func TestSystemPythonHello(t *testing.T) {
 
 // The indexer continues after a crash of the proxy, and after a rewind.
 func TestSystemPythonIndexer(t *testing.T) {
+	suite.Join(t, "system")
 	t.Parallel()
 	u := newStubUser(t)
 	u.w.up()
@@ -96,6 +97,7 @@ func TestSystemPythonIndexer(t *testing.T) {
 
 // The handler's reply is appended, and the order that it refuses becomes a dead letter.
 func TestSystemPythonHandler(t *testing.T) {
+	suite.Join(t, "system")
 	t.Parallel()
 	u := newStubUser(t)
 	addr := testutil.UnusedAddr(t)

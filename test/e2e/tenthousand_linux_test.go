@@ -1,5 +1,3 @@
-//go:build system
-
 package e2e_test
 
 import (
@@ -18,6 +16,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/tlsconf"
 	"github.com/logd-io/logd/test/harness"
@@ -83,6 +82,7 @@ func ackFrame(c net.Conn) error {
 // wants ten thousand streams on one connection. Working clients notice nothing, even if the leader is killed. When
 // the extra clients have left, the proxy holds no resources for them.
 func TestSystemTenThousand(t *testing.T) {
+	suite.Join(t, "system")
 	// Not parallel: it saturates the CPU.
 	if !inOwnNetwork(t) { // the test needs most of a process's file descriptors, and most local ports
 		return
@@ -233,6 +233,7 @@ func TestSystemTenThousand(t *testing.T) {
 // that never finish their handshake. It keeps as many as it has room for, other callers still get in, and the
 // cluster is not affected.
 func TestSystemTenThousandAtANode(t *testing.T) {
+	suite.Join(t, "system")
 	// Not parallel: the handshakes saturate the CPU. With only a share of it, the leader accepts its followers' probes
 	// too late, and transfers leadership (I26 of replica).
 	if !inOwnNetwork(t) { // the test needs most of a process's file descriptors, and most local ports

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/test/harness"
@@ -67,6 +68,7 @@ func batchToEach(value string, topics []string) *logv1.ProduceBatchRequest {
 // Clients read topics through a proxy whose principal has no permission on the topic "default". The proxy's listener
 // directs calls of the service Log to the topic "orders".
 func TestProxyReadsTopics(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	policyFor := func(topics ...string) string {
 		policy := basePolicy
@@ -156,8 +158,8 @@ func (w *world) requirePageTail(before string, write func(), after string) {
 
 // TestLongIdleTailsOfManyTopics logs the resources that idle tails of 10,000 topics use.
 func TestLongIdleTailsOfManyTopics(t *testing.T) {
+	suite.Join(t, "long")
 	t.Parallel()
-	long(t)
 	const count, batchSize, idle = 10_000, 50, 5 * time.Second
 	w := prepare(t, nil, withLongHeartbeat, func(o *harness.Options) {
 		o.NodeConfig, o.ProxyConfig = "topics { max = 11000 }", "limits { max_calls = 11000 }"

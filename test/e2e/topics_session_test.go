@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/logd-io/logd/internal/testutil/suite"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/test/harness"
@@ -18,6 +19,7 @@ import (
 // A client that has written to the topic "orders" sees all earlier records of the topic "audit". This holds although
 // the proxy reads from followers, one of which has just missed those records. The first round creates both topics.
 func TestWriteOrdersThenReadAudit(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := start(t)
 	w.createTopics("other") // enabling topics needs all nodes

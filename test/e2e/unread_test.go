@@ -9,12 +9,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/test/harness"
 )
 
 // No program reads the output of the nodes and the proxy. The cluster still forms and accepts records, also
 // after its leader is gone.
 func TestUnreadLogOutputDoesNotBlock(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := prepare(t, nil)
 	all := []*harness.Process{w.proxy.Process}

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
 
+	"github.com/logd-io/logd/internal/testutil/suite"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -33,6 +34,7 @@ func methodCount(t *testing.T) int {
 
 // Names that callers invent appear in no metric, so labels are bounded.
 func TestInventedMethodsMakeNoSeries(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := start(t)
 	n := methodCount(t)
@@ -76,6 +78,7 @@ func TestInventedMethodsMakeNoSeries(t *testing.T) {
 // A caller describes itself in metadata. Metadata that is too large, that the caller may not set, or that
 // belongs to another cluster is refused, and the error names it.
 func TestInvalidMetadataIsRefused(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := startStable(t)
 	leader := w.leader()

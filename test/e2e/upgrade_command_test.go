@@ -10,12 +10,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/test/harness"
 )
 
 // During a rolling upgrade, logd operator upgrade names exactly the old members and changes nothing, whichever version
 // leads. Left to itself, an old leader would call the cluster upgraded.
 func TestUpgradeLatestCommandNamesOldMembers(t *testing.T) {
+	suite.Join(t, "upgrade")
 	t.Parallel()
 	old := oldPrograms(t)
 	w := prepare(t, nil, func(o *harness.Options) { o.Bin = old })

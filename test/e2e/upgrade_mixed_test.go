@@ -14,6 +14,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/kafkabatch"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/internal/testutil/txntest"
 	"github.com/logd-io/logd/test/harness"
 )
@@ -77,6 +78,7 @@ func (w *world) refusalViaProxy(args ...string) string {
 // A proxy writes and serves every kind of state of a sample on a node of the other version. The backup program and the
 // mirror copy all of that state, and the node's data stays readable for both versions.
 func TestUpgradeLatestProgramsCarryEveryFeature(t *testing.T) {
+	suite.Join(t, "upgrade")
 	inBothDirections(t, func(m mix) {
 		startedAt := time.Now()
 		s := m.fillWithSample(m.programs, entry.Format5)
@@ -165,6 +167,7 @@ func commandSteps(prefix string) [][2]string {
 
 // The commands of both versions work through the proxy. Those for operators work with a node of the other version.
 func TestUpgradeLatestCommands(t *testing.T) {
+	suite.Join(t, "upgrade")
 	inBothDirections(t, func(m mix) {
 		for prefix, programs := range map[string]string{"same.": m.programs, "other.": m.nodes} {
 			for _, step := range commandSteps(prefix) {
@@ -197,6 +200,7 @@ func TestUpgradeLatestCommands(t *testing.T) {
 
 // No reader gets an open or aborted record.
 func TestUpgradeLatestProgramsMeetTransactions(t *testing.T) {
+	suite.Join(t, "upgrade")
 	inBothDirections(t, func(m mix) {
 		order := func(value string) *kgo.Record { return &kgo.Record{Topic: "orders", Value: []byte(value)} }
 		m.createTopics("orders")
@@ -231,6 +235,7 @@ func TestUpgradeLatestProgramsMeetTransactions(t *testing.T) {
 
 // The proxy, commands, backup program and mirror of the last release go on working after the switch.
 func TestUpgradeLatestProgramsUseTheNewestFormat(t *testing.T) {
+	suite.Join(t, "upgrade")
 	t.Parallel()
 	old := oldPrograms(t)
 	w := prepare(t, nil)

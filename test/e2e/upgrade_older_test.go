@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/internal/wire/protocol"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -27,6 +28,7 @@ func startFormat2(t *testing.T) *world {
 //
 // The jobs 0, 1 and 7 run, 2 waits for its retry, 3 is dead, and 4 to 6 wait for the keys of 0 to 2.
 func TestUpgradeOlderKeepsJobs(t *testing.T) {
+	suite.Join(t, "upgrade-older")
 	t.Parallel()
 	w := startFormat2(t)
 	u := consumerWorld{w, logv1.NewTopicsClient(w.naive())}
@@ -61,6 +63,7 @@ func TestUpgradeOlderKeepsJobs(t *testing.T) {
 
 // If a migrated topic gets keys, its records of format 2 count.
 func TestUpgradeOlderToKeys(t *testing.T) {
+	suite.Join(t, "upgrade-older")
 	t.Parallel()
 	w := startFormat2(t)
 	w.createTopics("t")
@@ -82,6 +85,7 @@ func tooOld() string { return strings.TrimSpace(protocol.TooOld("").Error()) }
 
 // Whichever side is of v0.4.0, the user gets the one error, which says what to do.
 func TestUpgradeOlderPeersAreTooOld(t *testing.T) {
+	suite.Join(t, "upgrade-older")
 	t.Parallel()
 	old := tooOldPrograms(t)
 	for name, m := range map[string]mix{
@@ -113,6 +117,7 @@ func TestUpgradeOlderPeersAreTooOld(t *testing.T) {
 
 // While a member of v0.4.0 runs, current nodes change nothing, even as a majority or as the leader. They can be rolled back.
 func TestUpgradeOlderMembersPostponeTheMigration(t *testing.T) {
+	suite.Join(t, "upgrade-older")
 	t.Parallel()
 	old := tooOldPrograms(t)
 	w := prepare(t, nil, func(o *harness.Options) { o.Bin = old })

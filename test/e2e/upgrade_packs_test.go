@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil/suite"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/test/harness"
 )
@@ -14,6 +15,7 @@ import (
 // verifies the packs of the other, and starts from its checkpoint. Then the cluster is upgraded again, and switches its format.
 // The clients' histories have no violation.
 func TestUpgradeLatestWithPacksKeysAndJobs(t *testing.T) {
+	suite.Join(t, "upgrade")
 	t.Parallel()
 	old := oldPrograms(t)
 	w := prepare(t, nil, withAppPrincipal, func(o *harness.Options) {

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/test/harness"
 )
 
@@ -15,6 +16,7 @@ import (
 // nodes are upgraded, rolled back, upgraded again and switched. Each version leads the other. No record or job is lost,
 // no record is stored twice, and both versions reach the same state.
 func TestUpgradeLatestWithPartitionsGroupsAndJobs(t *testing.T) {
+	suite.Join(t, "upgrade")
 	t.Parallel()
 	old := oldPrograms(t)
 	w := prepare(t, nil, withAppPrincipal, func(o *harness.Options) { o.Bin = old })

@@ -47,7 +47,7 @@ func programsIn(t *testing.T, variable string) string {
 	t.Helper()
 	dir := os.Getenv(variable)
 	if os.Getenv(oldVariable) == "" && os.Getenv(tooOldVariable) == "" {
-		t.Skip(variable + " is not set; run make upgrade or make upgrade-older")
+		t.Skip(variable + " is not set; run make upgrade or make test-upgrade-older")
 	}
 	require.NotEmpty(t, dir, "%s is not set; doc.go says which target runs a test of this name", variable)
 	return dir

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil/suite"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/test/harness"
 )
@@ -98,6 +99,7 @@ func (c storedCluster) requireMigratedWithout(late *harness.Node) {
 
 // Two nodes migrate while the third is down.
 func TestUpgradeStoredWithAMemberDown(t *testing.T) {
+	suite.Join(t, "upgrade")
 	fromOlderFormats(t, func(c storedCluster) {
 		down := c.Nodes[0]
 		c.boot(c.others(down)...)
@@ -107,6 +109,7 @@ func TestUpgradeStoredWithAMemberDown(t *testing.T) {
 
 // All nodes are killed before the switch, and right after it. The tests of internal/replica crash at each write.
 func TestUpgradeStoredWithKills(t *testing.T) {
+	suite.Join(t, "upgrade")
 	fromOlderFormats(t, func(c storedCluster) {
 		// A leader waits some seconds for the version of a frozen member. That leaves time for a kill before the switch.
 		frozen := c.Nodes[2]

@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil/suite"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/test/harness"
 )
@@ -15,6 +16,7 @@ import (
 // load goes through an old proxy, and through a current one. No client sees an error, and all nodes have the
 // same records. The test also downgrades, since an upgrade may have to be undone.
 func TestUpgradeLatest(t *testing.T) {
+	suite.Join(t, "upgrade")
 	t.Parallel()
 	old := oldPrograms(t)
 	for name, proxies := range map[string]string{"through an old proxy": old, "through a current proxy": bin} {
@@ -65,6 +67,7 @@ func (w *world) requireGoClientWorks(name string) {
 // A follower catches up with a leader of the other version, even if that takes many replication requests of the
 // maximum size.
 func TestUpgradeLatestCatchingUp(t *testing.T) {
+	suite.Join(t, "upgrade")
 	t.Parallel()
 	old := oldPrograms(t)
 	for name, c := range map[string]struct{ leader, follower string }{
@@ -97,6 +100,7 @@ func TestUpgradeLatestCatchingUp(t *testing.T) {
 
 // The process on a copied data directory also exits when it or the cluster runs the old programs.
 func TestUpgradeLatestTwoProcessesWithOneID(t *testing.T) {
+	suite.Join(t, "upgrade")
 	t.Parallel()
 	old := oldPrograms(t)
 	t.Run("the copy runs the old version", func(t *testing.T) {

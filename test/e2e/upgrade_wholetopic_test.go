@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil/suite"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"
@@ -26,6 +27,7 @@ var grownKeys = []string{"tea", "rice", "salt"}
 
 // Streams, conditions, HTTP and the commands of both versions treat a topic that has grown as one.
 func TestUpgradeLatestProgramsUseAGrownTopic(t *testing.T) {
+	suite.Join(t, "upgrade")
 	inBothDirections(t, useAGrownTopic)
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/test/harness"
 )
@@ -21,6 +22,7 @@ import (
 // A node of the planned cluster loses all its data, including its bootstrap promise, before the cluster has formed.
 // The cluster therefore never forms. The other nodes report this and explain how to proceed.
 func TestNodeWipedBeforeBootstrap(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := prepareNodes(t, 3)
 	uuid := w.writePromises(w.Nodes[:2]...)
@@ -40,6 +42,7 @@ func TestNodeWipedBeforeBootstrap(t *testing.T) {
 // A node that lost all its data is a new node under its old name. It can join once an operator has removed the
 // old id, and says so until then.
 func TestNodeWipedAfterBootstrap(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := start(t)
 	uuid := w.awaitCluster(w.Nodes...)
@@ -67,6 +70,7 @@ func TestNodeWipedAfterBootstrap(t *testing.T) {
 
 // All nodes but one lose all their data. They form no new cluster beside the survivor, whether it is up or down.
 func TestTheMajorityIsWiped(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := start(t)
 	uuid := w.awaitCluster(w.Nodes...)
@@ -100,6 +104,7 @@ func TestTheMajorityIsWiped(t *testing.T) {
 // A node that formed a cluster alone, which has since grown to three, loses its disk. Restarted with its
 // original bootstrap_expect, it forms no second cluster, whether the others are down or up.
 func TestWipedFirstNodeFormsNoSecondCluster(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := prepare(t, nil, func(o *harness.Options) { o.Nodes = 1 })
 	first := w.Nodes[0]
@@ -134,6 +139,7 @@ func TestWipedFirstNodeFormsNoSecondCluster(t *testing.T) {
 // Clients are told to wait, and operators are told why. A restart changes nothing, until the
 // operator names the new cluster.
 func TestProxyRefusesAReplacedCluster(t *testing.T) {
+	suite.Join(t, "e2e")
 	t.Parallel()
 	w := prepare(t, nil, withLongHeartbeat)
 	w.proxy = w.addProxyWithDataDir()

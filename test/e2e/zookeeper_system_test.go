@@ -1,5 +1,3 @@
-//go:build system
-
 package e2e_test
 
 import (
@@ -19,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
 	"github.com/logd-io/logd/pkg/discovery/zk"
@@ -173,6 +172,7 @@ func (z *zkWorld) requireServes(what string) {
 // The registrations in ZooKeeper follow the nodes as they are killed, stopped, or paused until their session expires.
 // The cluster and the proxy keep serving, no matter what happens to ZooKeeper.
 func TestSystemZooKeeper(t *testing.T) {
+	suite.Join(t, "system")
 	t.Parallel()
 	z := prepareZKWorld(t, false)
 	require.NoError(t, z.Start()) // the nodes and the proxy start before ZooKeeper
@@ -249,6 +249,7 @@ func TestSystemZooKeeper(t *testing.T) {
 // Registration works over mutual TLS. ZooKeeper refuses a client without TLS, and a client refuses a ZooKeeper whose
 // certificate is for another host.
 func TestSystemZooKeeperTLS(t *testing.T) {
+	suite.Join(t, "system")
 	t.Parallel()
 	z := prepareZKWorld(t, true)
 	require.NoError(t, z.server.Start())
@@ -282,6 +283,7 @@ func TestSystemZooKeeperTLS(t *testing.T) {
 
 // A client that knows only ZooKeeper finds a proxy that takes its writes, until that proxy stops.
 func TestSystemZooKeeperHasAGateway(t *testing.T) {
+	suite.Join(t, "system")
 	t.Parallel()
 	z := prepareZKWorld(t, false)
 	z.config.Path = "/discovery/test/logproxy"

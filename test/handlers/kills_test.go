@@ -1,5 +1,3 @@
-//go:build system
-
 package handlers
 
 import (
@@ -11,12 +9,14 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/testutil/suite"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/test/harness"
 )
 
 // Two pods share a queue. The sidecar of one has a deliver block in its file, and the other has variables.
 func TestSystemEachJobHasOneOutputDespiteKills(t *testing.T) {
+	suite.Join(t, "handlers")
 	forEachProgram(t, func(t *testing.T, p program) {
 		cluster, c := startCluster(t)
 		first, second := newHandler(t, p), newHandler(t, p)

@@ -1,5 +1,3 @@
-//go:build system
-
 package handlers
 
 import (
@@ -20,6 +18,7 @@ import (
 
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/gobuild"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/pkg/client"
 	"github.com/logd-io/logd/test/harness"
 )
@@ -33,6 +32,9 @@ var (
 )
 
 func TestMain(m *testing.M) {
+	if !suite.IsChosen("handlers") {
+		os.Exit(m.Run()) // every test skips, so none needs the programs
+	}
 	os.Exit(gobuild.Suite{M: m, Build: func(dir string) error {
 		bin = dir
 		if err := gobuild.Run(gobuild.Command("golang", bin, ".")); err != nil {

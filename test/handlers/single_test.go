@@ -1,5 +1,3 @@
-//go:build system
-
 package handlers
 
 import (
@@ -17,12 +15,14 @@ import (
 
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/portblock"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
 	"github.com/logd-io/logd/test/harness"
 )
 
 func TestSystemDevDelivers(t *testing.T) {
+	suite.Join(t, "handlers")
 	forEachProgram(t, func(t *testing.T, p program) {
 		h := newHandler(t, p)
 		base := testutil.Ports(t)
@@ -32,6 +32,7 @@ func TestSystemDevDelivers(t *testing.T) {
 }
 
 func TestSystemServeDelivers(t *testing.T) {
+	suite.Join(t, "handlers")
 	forEachProgram(t, func(t *testing.T, p program) {
 		h := newHandler(t, p)
 		addr := startServe(t, nil, "-config", writeBlock(t, h))
@@ -41,6 +42,7 @@ func TestSystemServeDelivers(t *testing.T) {
 
 // The deliveries need no token, while all clients do.
 func TestSystemServeWithATokenDelivers(t *testing.T) {
+	suite.Join(t, "handlers")
 	h := newHandler(t, inGo())
 	token := rand.Text()
 	addr := startServe(t, append(variables("LOGD", h.url), "LOGD_TOKEN="+token), "-plaintext")

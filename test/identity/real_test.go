@@ -1,5 +1,3 @@
-//go:build system
-
 package identity_test
 
 import (
@@ -18,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/test/harness"
 	"github.com/logd-io/logd/test/identity/provider"
 )
@@ -96,6 +95,7 @@ func (s *site) requirePost(token string, status int, text string) {
 
 //docs:run docs/ops/identity.md issuer
 func TestSystemARealIssuer(t *testing.T) {
+	suite.Join(t, "identity")
 	for name, nodeBin := range map[string]string{"current nodes": *bin, "nodes of the last release": *oldBin} {
 		t.Run(name, func(t *testing.T) {
 			issuer := provider.Start(t, time.Hour, "http://127.0.0.1/unused")
@@ -130,6 +130,7 @@ func TestSystemARealIssuer(t *testing.T) {
 }
 
 func TestSystemCommandsOutlastTheirTokens(t *testing.T) {
+	suite.Join(t, "identity")
 	issuer := provider.Start(t, 8*time.Second, "http://127.0.0.1/unused")
 	s := startSite(t, *bin, issuer.Block(t, root, "hcl issuer"), issuer.Block(t, root, "csv issuer")+"p, app:*, orders*, consume\n")
 	file := provider.File(t, issuer.Token(t, ""))
@@ -179,6 +180,7 @@ func TestSystemCommandsOutlastTheirTokens(t *testing.T) {
 }
 
 func TestSystemServeKeepsTheKeys(t *testing.T) {
+	suite.Join(t, "identity")
 	issuer := provider.Start(t, time.Hour, "http://127.0.0.1/unused")
 	token := issuer.Token(t, "")
 	address := testutil.UnusedAddr(t)
@@ -235,6 +237,7 @@ func (a apiServer) env() []string {
 
 //docs:run docs/ops/identity.md service-account
 func TestSystemServiceAccounts(t *testing.T) {
+	suite.Join(t, "identity")
 	api := startAPIServer(t)
 	kubectl := func(args string) string { return strings.TrimSpace(testutil.Output(t, api.kubectl(t, args))) }
 	for _, args := range []string{"create namespace shop", "-n shop create serviceaccount api", "-n shop create serviceaccount other", "create serviceaccount gateway"} {

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/pkg/client"
 )
 
@@ -28,6 +29,7 @@ import (
 // offsets.retention.check.interval.ms, since that check deletes empty groups, and a short log.cleaner.backoff.ms and
 // transaction.abort.timed.out.transaction.cleanup.interval.ms.
 func TestDifferential(t *testing.T) {
+	suite.Join(t, "kafka-differential")
 	broker := os.Getenv("LOGD_TEST_KAFKA")
 	if broker == "" {
 		t.Skip("LOGD_TEST_KAFKA names no broker; see make test-kafka")

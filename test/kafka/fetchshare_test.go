@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
@@ -60,7 +61,7 @@ func fetchOn(conn *rawConn, req *kmsg.FetchRequest) (offsets []int, total int) {
 }
 
 func TestAFetchIsSharedAmongPartitions(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	t.Parallel()
 	c := start(t, oneNode)
 	for name, l := range map[string]backlog{"small": {8, 1000, 2000, 8}, "large": {8, 1000, 2000, 500}} {
@@ -79,7 +80,7 @@ func TestAFetchIsSharedAmongPartitions(t *testing.T) {
 
 // The client never changes its order, and the proxy reads ahead for it.
 func TestPartitionsTakeTurnsIfAResponseCannotServeAll(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	t.Parallel()
 	c := start(t, oneNode)
 	for i, test := range []struct {

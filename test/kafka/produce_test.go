@@ -92,7 +92,6 @@ func TestProduce(t *testing.T) {
 
 	// KF1
 	run("the largest batch is appended whole or not at all", func(t *testing.T, conn *rawConn, topic string) {
-		testutil.Heavy(t)
 		const count, size = 2048, record.MaxKafkaBatch/2048 - record.Overhead - 5
 		conn.send(kafkabatch.Request(topic, kafkabatch.Zeros(count+1, size).Compressed(kafkabatch.ZstdStream)))
 		requireProduceError(conn, kerr.MessageTooLarge)

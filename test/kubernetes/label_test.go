@@ -1,5 +1,3 @@
-//go:build system
-
 package kubernetes_test
 
 import (
@@ -11,6 +9,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/internal/testutil/suite"
 )
 
 const shopPrincipal = "spiffe://workloads.k8s/ns/apps/sa/shop"
@@ -47,6 +47,7 @@ spec:
 //
 //docs:run docs/ops/kubernetes.md enrolment
 func TestSystemALabelAddsASidecarThatEnrols(t *testing.T) {
+	suite.Join(t, "kubernetes")
 	if os.Getenv("LOGD_TEST_KUBECONFIG") != "" {
 		t.Skip("only a throw-away cluster is known to have admission policies and the usual issuer")
 	}

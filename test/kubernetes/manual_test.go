@@ -1,5 +1,3 @@
-//go:build system
-
 package kubernetes_test
 
 import (
@@ -15,6 +13,7 @@ import (
 
 	"github.com/logd-io/logd/internal/replica/store/bucket/s3/s3test"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 )
 
 const production = "deploy/k8s/overlays/production/"
@@ -23,6 +22,7 @@ const production = "deploy/k8s/overlays/production/"
 //
 //docs:run docs/ops/kubernetes.md kubernetes, helm, kustomize
 func TestSystemTheManual(t *testing.T) {
+	suite.Join(t, "kubernetes")
 	bin, image := build(t)
 	for _, tool := range []string{"helm", "kustomize"} {
 		t.Run(tool, func(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/gobuild"
+	"github.com/logd-io/logd/internal/testutil/suite"
 )
 
 var (
@@ -32,7 +33,7 @@ func TestOneShortSeed(t *testing.T) {
 }
 
 func TestManySeeds(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	t.Parallel()
 	for i := range *seeds {
 		t.Run(fmt.Sprint(*firstSeed+i), func(t *testing.T) {

@@ -11,15 +11,14 @@ import (
 
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/gobuild"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/test/harness"
 )
 
-// TestSoakSample is a short version of the soak that `make soak` runs for ten minutes.
+// TestSoakSample is a short version of the soak that `make test-soak` runs for ten minutes.
 func TestSoakSample(t *testing.T) {
-	if testing.Short() {
-		t.Skip("make test-e2e runs it")
-	}
+	suite.Join(t, "e2e")
 	bin := t.TempDir()
 	require.NoError(t, gobuild.Programs(bin))
 	ctx, cancel := context.WithTimeoutCause(t.Context(), 5*time.Minute, errors.New("the test took too long"))

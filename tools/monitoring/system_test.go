@@ -1,5 +1,3 @@
-//go:build system
-
 package monitoring_test
 
 import (
@@ -30,6 +28,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/store/bucket/s3/s3test"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/gobuild"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/test/harness"
 	"github.com/logd-io/logd/tools/monitoring"
@@ -51,6 +50,7 @@ func program(t *testing.T, name string) string {
 }
 
 func TestSystemPromtoolAcceptsTheRules(t *testing.T) {
+	suite.Join(t, "system")
 	promtool := program(t, "promtool")
 	folder, err := filepath.Abs(filepath.Join(repo, "deploy/prometheus"))
 	require.NoError(t, err)
@@ -102,6 +102,7 @@ const timeout = 80 * time.Second
 // dashboards has data, every rule is evaluated, and no alert fires. Then a node is killed, and the alerts
 // notice.
 func TestSystemPrometheusSeesTheCluster(t *testing.T) {
+	suite.Join(t, "system")
 	prometheus := program(t, "prometheus")
 	ctx, cancel := context.WithTimeoutCause(t.Context(), 3*time.Minute, errors.New("the test took too long"))
 	t.Cleanup(cancel)

@@ -13,10 +13,11 @@ import (
 
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
-// quickSeeds is how many seeds make test-heavy runs. Any run of as many must see all that wanted lists.
+// quickSeeds is how many seeds make test-all runs. Any run of as many must see all that wanted lists.
 const quickSeeds = 4
 
 var (
@@ -25,7 +26,7 @@ var (
 )
 
 func TestModel(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	counts := map[string]int{}
 	played := 0
 	for i := range *seeds {

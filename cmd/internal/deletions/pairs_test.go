@@ -12,6 +12,7 @@ import (
 
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
@@ -32,7 +33,7 @@ const (
 type pair struct{ operation, protection string }
 
 func TestPairs(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	decided := readDecisions(t)
 	for i, p := range protections {
 		for j, o := range operations {

@@ -75,7 +75,7 @@ func (w *world) report() {
 	}
 	lines := slices.Collect(strings.Lines(w.cluster.log.String()))
 	w.t.Logf("the end of the nodes' log:\n%s", strings.Join(lines[max(0, len(lines)-100):], ""))
-	w.t.Logf("seed %d has failed; repeat it with: make deletions DELETIONS_FROM=%[1]d DELETIONS_SEEDS=1", w.seed)
+	w.t.Logf("seed %d has failed; repeat it with: make test-deletions DELETIONS_FROM=%[1]d DELETIONS_SEEDS=1", w.seed)
 }
 
 func (w *world) countDeletion(c cause) { w.counts["deletion by "+string(c)]++ }

@@ -12,7 +12,7 @@ import (
 	"github.com/logd-io/logd/cmd/internal/topicrestore"
 	"github.com/logd-io/logd/internal/clients/cli"
 	"github.com/logd-io/logd/internal/replica/export"
-	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/pkg/agent"
 	"github.com/logd-io/logd/pkg/devcluster"
@@ -21,7 +21,7 @@ import (
 
 // The restores run before the purge, so the bucket's packs still have all values.
 func TestARestoredTopicReadsLikeAnImport(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	t.Parallel()
 	tb := loadTable(t)
 	s := startSite(t, inPack)

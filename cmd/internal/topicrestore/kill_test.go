@@ -18,6 +18,7 @@ import (
 
 	"github.com/logd-io/logd/internal/clients/cli"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
 )
@@ -153,7 +154,7 @@ func TestARestoreResumesAfterAKillBeforeEachStep(t *testing.T) {
 }
 
 func TestARestoreResumesAfterKillsWithinItsSteps(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	t.Parallel()
 	random := rand.New(rand.NewPCG(testutil.Seed(t, "RESTORE_SEED", uint64(time.Now().UnixNano())), 0))
 	s := startSite(t, 1, nil)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/logd-io/logd/internal/base/clock"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 )
 
 const (
@@ -213,7 +214,7 @@ func TestATrustedClockHasNoGaps(t *testing.T) {
 
 // The clock is wrong for a while, in either direction, among any stops and crashes.
 func TestNothingExpiresEarlyOnASingleServer(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	const steps = 12
 	for seed := range uint64(60) {
 		withServer(t, func(t *testing.T, s *server) {

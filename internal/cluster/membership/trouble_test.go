@@ -16,6 +16,7 @@ import (
 
 	"github.com/logd-io/logd/internal/cluster/membership"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 )
 
 // logBuffer collects log output.
@@ -52,10 +53,8 @@ func TestEventsOverflow(t *testing.T) {
 // Without UDP, the members still find each other and see one fail and come back. They report when UDP is
 // blocked and when it works again.
 func TestUDPBlocked(t *testing.T) {
+	suite.Join(t, "heavy")
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("make test-e2e runs it")
-	}
 	var out logBuffer
 	reg := prometheus.NewPedanticRegistry()
 	first := config("n1", membership.RoleStorage)

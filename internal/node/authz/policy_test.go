@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/node/authz"
-	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 )
 
 // bookModel and bookPolicy are the unchanged files from the book "Distributed Services with Go".
@@ -192,7 +192,7 @@ func TestAnotherModel(t *testing.T) {
 
 // The index decides as casbin would.
 func TestTheIndexDecidesAsTheModel(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	rnd := rand.New(rand.NewPCG(1, 2))
 	name := func() string { return string(rune('a' + rnd.IntN(8))) }
 	allowed := 0

@@ -20,6 +20,7 @@ import (
 	"github.com/logd-io/logd/internal/node/autopilot"
 	"github.com/logd-io/logd/internal/replica"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 )
 
 func TestMain(m *testing.M) { testutil.VerifyMain(m) }
@@ -295,7 +296,7 @@ func TestAServerThatRespondsIsNotDead(t *testing.T) {
 // been silent for the whole grace period, without a break and while this node leads. As long as it responds,
 // gossip is merely late, and it stays however long that takes.
 func TestADeadServerThatGossipDoesNotKnowIsReplaced(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	testutil.Bubble(t, func(t *testing.T) {
 		all := []string{idA, idB, idC, idD}
 		g := newGroup(t, all, all...)

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
@@ -24,7 +25,7 @@ func seedCount() uint64 {
 // Whichever nodes die and whichever messages are lost, one uuid is never bootstrapped with two different lists of
 // servers. Once all nodes are up and can reach each other, they form a cluster.
 func TestNeverTwoClusters(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	seeds := seedCount()
 	for _, n := range []int{3, 5} {
 		t.Run(fmt.Sprintf("%d nodes", n), func(t *testing.T) {
@@ -50,7 +51,7 @@ func TestNeverTwoClusters(t *testing.T) {
 // With one node too many, nodes that see different peers propose different lists. They may all stop, but must
 // not bootstrap two clusters.
 func TestNeverTwoClustersWithOneTooMany(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	seeds := seedCount()
 	var one, none int
 	for _, n := range []int{4, 5} {
@@ -73,7 +74,7 @@ func withLosses(w *world) { w.losses = true }
 // Nodes lose all their data, and operators make nodes forget promises at the worst times, without checking. A
 // cluster may be lost on all its nodes and another may begin, but two clusters never share a server.
 func TestNoServerIsInTwoClusters(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	var clusters [3]int
 	for _, n := range []int{3, 4, 5} {
 		for seed := range seedCount() {
@@ -90,7 +91,7 @@ func TestNoServerIsInTwoClusters(t *testing.T) {
 
 // The simulation finds the planted bugs that would put one server in two clusters.
 func TestPlantedBugsAreFound(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	const maxSeeds = 400
 	for name, b := range map[string]bug{
 		"a crash loses the promise":                 losesPromise,

@@ -23,6 +23,7 @@ import (
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/faultfs"
 	"github.com/logd-io/logd/internal/testutil/memfs"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/pkg/vfs"
 )
@@ -46,7 +47,7 @@ func (h *history) locations(random *rand.Rand, oneIn int) (all []corruption) {
 
 // SALVAGE_SEED selects other locations. Seed 0 takes every entry.
 func TestSalvageSweep(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	seed := testutil.Seed(t, "SALVAGE_SEED", 1)
 	oneIn := 16
 	if seed == 0 {
@@ -258,7 +259,7 @@ func TestExportOfACorruptLog(t *testing.T) {
 
 // After a power loss or a full disk at any operation, no server starts on half a salvage, and a second run finishes it.
 func TestAnInterruptedSalvageIsRepeated(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	testutil.Bubble(t, func(t *testing.T) {
 		h := youngHistory(t)
 		c := corruption{h.frames[0].file, 4096, 4096}

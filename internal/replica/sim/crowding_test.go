@@ -12,7 +12,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/leader/dispatch"
 	"github.com/logd-io/logd/internal/replica/state/jobs"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
-	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/pkg/apierr"
 )
@@ -32,7 +32,7 @@ var (
 
 // The cluster's limits delete no job, a reader's queue yields and reports it, and redrives run in place, while leaders come and go.
 func TestCrowdedQueuesThroughFailovers(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	for seed := range uint64(2) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()

@@ -11,7 +11,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/leader/dispatch"
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/machine"
-	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
@@ -20,7 +20,7 @@ const simBackoff = 200 * time.Millisecond
 
 // Busy queues keep their promises while leaders come and go.
 func TestQueuesThroughFailovers(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	for seed := range uint64(3) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()

@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/replica/state/identity"
-	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 )
 
 // isMember reports whether a node is in the newest committed configuration.
@@ -104,7 +104,7 @@ func (w *world) addReadReplica() {
 
 // A read replica ends with the state of the voters, and has no erased record when a purge is confirmed.
 func TestAReadReplicaThroughFaults(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	for _, opt := range []simOptions{
 		{seed: 0, length: time.Minute, consumers: true},
 		{seed: 2, length: 20 * time.Second, packs: true, keys: true},

@@ -16,7 +16,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/consensus/raftstore"
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/store/datadir"
-	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
@@ -31,7 +31,7 @@ func beginsOnOldLogs(seed uint64) bool { return seed%17 == 2 || seed%17 == 10 }
 
 // The first leader switches the format of old logs although nodes crash around that entry, and no record is lost.
 func TestTheSwitchThroughCrashes(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	t.Parallel()
 	var total counts
 	for seed := range uint64(8) {

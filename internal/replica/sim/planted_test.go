@@ -11,7 +11,7 @@ import (
 // shows. A seed fixes the faults but not the scheduling of goroutines, so no single seed is sure to expose a bug.
 func TestSearch(t *testing.T) {
 	if os.Getenv("LOGD_TEST_PLANTED") == "" {
-		t.Skip("make planted runs it")
+		t.Skip("make test-planted runs it")
 	}
 	for name, opt := range map[string]simOptions{
 		"faults":       {length: 30 * time.Second},

@@ -17,8 +17,8 @@ import (
 	"github.com/logd-io/logd/internal/replica"
 	"github.com/logd-io/logd/internal/replica/consensus/election"
 	"github.com/logd-io/logd/internal/replica/consensus/raftstore"
-	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/memfs"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
@@ -303,7 +303,7 @@ func (w *world) awaitCaughtUp() bool {
 
 // No committed entry is lost when nodes come back on older disks.
 func TestRollbacks(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	for seed := range uint64(6) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
@@ -317,7 +317,7 @@ func TestRollbacks(t *testing.T) {
 
 // No committed entry is lost while the most complete node is away, and a forced vote elects a leader.
 func TestRestoresWhileAVoterIsAway(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	t.Parallel()
 	res := simulate(t, simOptions{seed: 2, length: 4 * time.Minute, rollbacks: true, restores: true})
 	t.Log(res.counts)

@@ -19,16 +19,16 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/replica/state/entry"
-	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 )
 
 // simLength is how long the faults of one seed last, in virtual time.
 const simLength = 10 * time.Minute
 
 // TestSimulation runs the simulator for some virtual minutes, and checks Raft's safety properties and logd's
-// promises at every step. "make sim" runs many more, and "make sim SIM_SEED=n" repeats one seed.
+// promises at every step. "make test-sim" runs many more, and "make test-sim SIM_SEED=n" repeats one seed.
 func TestSimulation(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	for seed := range uint64(4) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
@@ -96,7 +96,7 @@ func env(t *testing.T, name string, fallback float64) float64 {
 	return v
 }
 
-// TestSim implements "make sim". It runs seeds from SIM_FROM on, each in a process and one on each core, until SIM_SEEDS seeds
+// TestSim implements "make test-sim". It runs seeds from SIM_FROM on, each in a process and one on each core, until SIM_SEEDS seeds
 // or SIM_HOURS virtual hours are done, or SIM_FOR seconds have passed. With SIM_SEED it runs that seed SIM_TRIES times,
 // because a seed repeats the faults but not the scheduling of goroutines.
 func TestSim(t *testing.T) {
@@ -106,7 +106,7 @@ func TestSim(t *testing.T) {
 	isSingleSeed := seedText != ""
 	hasEnd := hours > 0 || seconds > 0 || seeds > 0
 	if !hasEnd && !isSingleSeed {
-		t.Skip("set SIM_SEEDS, SIM_HOURS, SIM_FOR or SIM_SEED; see make sim")
+		t.Skip("set SIM_SEEDS, SIM_HOURS, SIM_FOR or SIM_SEED; see make test-sim")
 	}
 	s := &simRun{
 		t: t, begin: time.Now(), hours: hours, until: time.Duration(seconds * float64(time.Second)),
@@ -133,7 +133,7 @@ func TestEachSeedRunsOnce(t *testing.T) {
 	require.Equal(t, []uint64{700, 701, 702}, seeds)
 }
 
-// simulateInChild runs a seed in a child process of "make sim".
+// simulateInChild runs a seed in a child process of "make test-sim".
 func simulateInChild(t *testing.T, seed uint64) {
 	out := json.NewEncoder(prefixWriter{os.Stdout})
 	trace := newTraceFile(t, seed)
@@ -175,7 +175,7 @@ func (p prefixWriter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// simRun is the parent of the processes of make sim.
+// simRun is the parent of the processes of make test-sim.
 type simRun struct {
 	t     *testing.T
 	begin time.Time
@@ -293,7 +293,7 @@ func (s *simRun) follow(r *bufio.Reader) (last simLine, rest string) {
 			}
 			s.mu.Unlock()
 			if line.Violation != "" {
-				s.end(fmt.Sprintf("%s\nagain: make sim SIM_SEED=%d", line.Violation, line.Seed))
+				s.end(fmt.Sprintf("%s\nagain: make test-sim SIM_SEED=%d", line.Violation, line.Seed))
 			}
 		} else if text != "" {
 			_, _ = other.Write([]byte(text))

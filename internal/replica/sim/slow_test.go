@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/replica/consensus/slowness"
-	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 )
 
 // slowSync is the mean time of half a sync on a slow disk: simStore waits before and after it stores.
@@ -87,7 +87,7 @@ func (w *world) slowDownOnce(rng *rand.Rand, leader *simNode) {
 
 // I41: the oracle finds no fault while slow leaders hand over, whichever node crashes meanwhile.
 func TestSlowNodes(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	t.Parallel()
 	const seed = 11
 	res := simulate(t, simOptions{seed: seed, slowNodes: true, length: 2 * time.Minute})
@@ -215,7 +215,7 @@ func tellAll(t *testing.T, cases map[string]storyCase) {
 
 // I41.
 func TestASlowLeaderHandsOver(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	tellAll(t, map[string]storyCase{
 		"starved": {3, func(s *story) {
 			s.first.host.cpu.set(starved)
@@ -278,7 +278,7 @@ func TestASlowLeaderHandsOver(t *testing.T) {
 
 // I41.
 func TestOrdinaryLoadMovesNoLeader(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	const long = 90 * time.Second
 	tellAll(t, map[string]storyCase{
 		"all nodes are starved": {3, func(s *story) {
@@ -338,7 +338,7 @@ func TestOrdinaryLoadMovesNoLeader(t *testing.T) {
 
 // I41: a cause that follows the leader, and that the rule mistakes for a slow node, moves leadership rarely.
 func TestTheCooldownBoundsMistakes(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	const almost = slowness.Cooldown - 30*time.Second
 	tellAll(t, map[string]storyCase{
 		"leadership does not go round": {3, func(s *story) {

@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/replica/state/entry"
-	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
@@ -131,7 +131,7 @@ func TestATraceExplainsItsViolation(t *testing.T) {
 }
 
 func TestAPassingSeedLeavesNoTrace(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	dir := t.TempDir()
 	t.Setenv("SIM_TRACES", dir)
 	simulate(t, simOptions{seed: 1, length: time.Second}).require(t, 1)

@@ -1,5 +1,3 @@
-//go:build system
-
 package deb_test
 
 import (
@@ -18,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/test/harness"
 )
 
@@ -47,6 +46,9 @@ func output(t *testing.T, argv ...string) string {
 
 // TestMain builds the programs once, and not for each package.
 func TestMain(m *testing.M) {
+	if !suite.IsChosen("packages") {
+		os.Exit(m.Run()) // every test skips, so none needs the programs
+	}
 	if out, err := exec.Command("make", "-s", "-C", repo, "build").CombinedOutput(); err != nil {
 		fmt.Fprintf(os.Stderr, "make build: %v\n%s", err, out)
 		os.Exit(1)
@@ -71,6 +73,7 @@ func buildPackages(t *testing.T, version string) map[string][]byte {
 
 // The packages have the expected files, and their builds are reproducible.
 func TestSystemDebContents(t *testing.T) {
+	suite.Join(t, "packages")
 	skipUnlessRootWith(t, "dpkg-deb")
 	first := buildPackages(t, "1.2.3")
 	for name, content := range buildPackages(t, "1.2.3") {
@@ -118,6 +121,7 @@ drwxr-x--- root/root /etc/NAME/tls/
 // The packages are installed, configured as README.Debian says, run as their user, upgraded with local changes
 // kept, removed and purged.
 func TestSystemDebLifecycle(t *testing.T) {
+	suite.Join(t, "packages")
 	skipUnlessRootWith(t, "dpkg", "adduser", "systemd-analyze", "unshare", "nsenter")
 	r := newRoot(t)
 	for _, version := range []string{"1.2.3", "1.2.4"} {

@@ -1,5 +1,3 @@
-//go:build system
-
 package k8s_test
 
 import (
@@ -22,6 +20,7 @@ import (
 	"github.com/logd-io/logd/internal/base/wait"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/gobuild"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/test/e2e/interop"
@@ -33,6 +32,7 @@ const burstCalls = 450
 // The example's sidecar runs at its memory limit, beside production's three nodes. Java, Python and Node clients send it
 // bursts of produces and reads, and the leader is killed among them.
 func TestSystemTheSidecarHoldsThroughBurstsAndAFailover(t *testing.T) {
+	suite.Join(t, "system")
 	testutil.NeedDocker(t)
 	const topic = "burst"
 	k, nodes := startNodesWithRules(t, "p, tail, burst, produce\np, tail, burst, consume")

@@ -1,5 +1,3 @@
-//go:build system
-
 package nomad_test
 
 import (
@@ -11,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 )
 
 const (
@@ -24,6 +23,7 @@ const (
 //
 //docs:run docs/ops/replicas.md nomad
 func TestSystemThePagesOnARealNomad(t *testing.T) {
+	suite.Join(t, "nomad")
 	c := startCluster(t)
 	step := func(name string, run func(*cluster)) {
 		passed := t.Run(name, func(t *testing.T) {

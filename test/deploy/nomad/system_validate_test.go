@@ -1,5 +1,3 @@
-//go:build system
-
 package nomad_test
 
 import (
@@ -13,10 +11,13 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/internal/testutil/suite"
 )
 
-// The tests without the tag system parse the jobs with a model of Nomad. This one asks a real Nomad.
+// The tests of make test-deploy parse the jobs with a model of Nomad. This one asks a real Nomad.
 func TestSystemNomadValidatesTheJobs(t *testing.T) {
+	suite.Join(t, "nomad")
 	nomad := filepath.Join(nomadTools(t), "bin/nomad")
 	// Nomad validates a job by itself if it reaches no agent. This server keeps the test away from a real one.
 	noAgent := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }))

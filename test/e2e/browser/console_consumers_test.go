@@ -9,11 +9,13 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/internal/testutil/txntest"
 )
 
 // The pages of cursors, queues, groups and transactions, in topics with partitions.
 func TestSystemConsoleConsumers(t *testing.T) {
+	suite.Join(t, "browser")
 	t.Parallel()
 	b := browser(t)
 	c, _ := startShop(t)

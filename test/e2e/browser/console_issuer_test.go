@@ -14,6 +14,7 @@ import (
 
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/testutil/issuertest"
+	"github.com/logd-io/logd/internal/testutil/suite"
 )
 
 // startIssuer serves an issuer with a login page, which sends a person back with a token.
@@ -59,6 +60,7 @@ func startGateway(t *testing.T, issuer *issuertest.Issuer, proxyURL string) stri
 
 // The policy names only the topic, and that covers each partition that the console reads.
 func TestSystemConsoleSignsInThroughAnIssuer(t *testing.T) {
+	suite.Join(t, "browser")
 	t.Parallel()
 	b := browser(t)
 	c, _ := startShop(t)

@@ -10,6 +10,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/internal/testutil/suite"
 )
 
 // scheduleReminder creates a topic with the queue "send", and a job that is due in 20 days.
@@ -63,6 +65,7 @@ func keepPinnedJobs(t *testing.T, p person) {
 
 // Each dialog shows what the leader has counted, and does exactly that.
 func TestSystemConsoleLosses(t *testing.T) {
+	suite.Join(t, "browser")
 	t.Parallel()
 	b := browser(t)
 	c, _ := startShop(t)

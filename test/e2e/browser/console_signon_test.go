@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/test/identity/provider"
 )
 
@@ -40,6 +41,7 @@ func (p person) logIn(name string) {
 
 //docs:run docs/ops/identity.md console
 func TestIdentityConsoleBehindOAuth2Proxy(t *testing.T) {
+	suite.Join(t, "identity")
 	const root = "../../.."
 	const lifetime = 15 * time.Second
 	programs := filepath.Join(provider.Tools(t), "conda", "bin")

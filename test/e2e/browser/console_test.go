@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/clients/sample"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/pkg/client"
 	"github.com/logd-io/logd/pkg/devcluster"
 )
@@ -53,6 +54,7 @@ func startShop(t *testing.T) (*devcluster.Cluster, *client.Client) {
 
 // The tasks share a browser and a cluster. None depends on data that another changes.
 func TestSystemConsole(t *testing.T) {
+	suite.Join(t, "browser")
 	t.Parallel()
 	b := browser(t)
 	c, _ := startShop(t)
@@ -208,6 +210,7 @@ func onAPhone(t *testing.T, p person) {
 }
 
 func TestSystemConsolePictures(t *testing.T) {
+	suite.Join(t, "browser")
 	if !*update {
 		t.Skip("only with -update")
 	}

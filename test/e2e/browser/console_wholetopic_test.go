@@ -9,10 +9,13 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/internal/testutil/suite"
 )
 
 // A person does the same things in a topic with one partition and in one with several, and gets the same.
 func TestSystemConsoleWholeTopics(t *testing.T) {
+	suite.Join(t, "browser")
 	t.Parallel()
 	b := browser(t)
 	c, _ := startShop(t)

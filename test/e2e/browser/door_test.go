@@ -14,10 +14,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil/gobuild"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/test/harness"
 )
 
 func TestSystemHTTPDoor(t *testing.T) {
+	suite.Join(t, "browser")
 	t.Parallel()
 	b := browser(t)
 	bin := t.TempDir()

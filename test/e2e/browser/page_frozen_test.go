@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/logd-io/logd/internal/testutil/suite"
 )
 
 // freezableBody delivers nothing while its lock is held, like a process that has been stopped.
@@ -26,6 +28,7 @@ func (b freezableBody) Read(p []byte) (int, error) {
 }
 
 func TestSystemPageShowsThatTheProcessIsFrozen(t *testing.T) {
+	suite.Join(t, "browser")
 	t.Parallel()
 	c, _ := startShop(t)
 	var frozen sync.RWMutex

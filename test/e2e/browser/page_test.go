@@ -15,6 +15,7 @@ import (
 
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/devcluster"
 )
@@ -80,6 +81,7 @@ func startTraffic(t *testing.T, client logv1.LogClient) {
 
 // A person looks at the page while the leader dies and comes back.
 func TestSystemPageShowsALeaderDie(t *testing.T) {
+	suite.Join(t, "browser")
 	t.Parallel()
 	b := browser(t)
 	c, client := start(t)
@@ -160,6 +162,7 @@ func saveScreenshot(t *testing.T, tb *tab, scheme, name string) {
 
 // A user of a keyboard or a screen reader can reach every control, and every control has an accessible name.
 func TestSystemPageIsAccessible(t *testing.T) {
+	suite.Join(t, "browser")
 	t.Parallel()
 	b := browser(t)
 	c, _ := start(t)
@@ -210,6 +213,7 @@ func TestSystemPageIsAccessible(t *testing.T) {
 
 // Without JavaScript the page is complete, and shows the state at the time of the request.
 func TestSystemPageWithoutJavaScript(t *testing.T) {
+	suite.Join(t, "browser")
 	t.Parallel()
 	b := browser(t)
 	c, _ := start(t)
@@ -229,6 +233,7 @@ func TestSystemPageWithoutJavaScript(t *testing.T) {
 
 // When the process that served the page stops, the page shows that.
 func TestSystemPageShowsThatTheProcessHasStopped(t *testing.T) {
+	suite.Join(t, "browser")
 	t.Parallel()
 	b := browser(t)
 	c, _ := start(t)

@@ -1,5 +1,3 @@
-//go:build system
-
 package interop_test
 
 import (
@@ -16,6 +14,7 @@ import (
 
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/gobuild"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/test/harness"
 )
 
@@ -24,6 +23,9 @@ const bound = 2 * time.Minute // only detects a hang
 var bin string
 
 func TestMain(m *testing.M) {
+	if !suite.IsChosen("system") {
+		os.Exit(m.Run()) // every test skips, so none needs the programs
+	}
 	os.Exit(gobuild.Suite{M: m, Build: func(dir string) error { bin = dir; return gobuild.Programs(dir) }}.Run())
 }
 

@@ -1,5 +1,3 @@
-//go:build system
-
 package interop_test
 
 import (
@@ -20,6 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/test/e2e/interop"
@@ -27,6 +26,7 @@ import (
 )
 
 func TestSystemGRPCClients(t *testing.T) {
+	suite.Join(t, "system")
 	t.Parallel()
 	for _, language := range interop.Languages() {
 		for _, front := range []string{"direct", "nginx", "haproxy"} {

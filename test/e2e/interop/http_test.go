@@ -1,5 +1,3 @@
-//go:build system
-
 package interop_test
 
 import (
@@ -11,10 +9,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 )
 
 // This checks the section "HTTP behind nginx" of docs/sidecar/reverse-proxies.md.
 func TestSystemHTTPBehindNginx(t *testing.T) {
+	suite.Join(t, "system")
 	t.Parallel()
 	proxy := startProxy(t)
 	topicBehind := func(settings string) string {

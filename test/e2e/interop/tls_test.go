@@ -1,5 +1,3 @@
-//go:build system
-
 package interop_test
 
 import (
@@ -20,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/test/harness"
 )
 
@@ -27,6 +26,7 @@ import (
 //
 //docs:run docs/sidecar/reverse-proxies.md serve, client
 func TestSystemTLSBalancer(t *testing.T) {
+	suite.Join(t, "system")
 	t.Parallel()
 	for _, program := range []string{"nginx", "haproxy"} {
 		t.Run(program, func(t *testing.T) {

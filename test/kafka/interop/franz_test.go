@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/test/harness"
 )
 
@@ -50,6 +51,7 @@ func checkGuideListsFranzGaps(t *testing.T) {
 
 // Each of franz-go's integration tests has the same results on logd as on Apache Kafka, unless franzGaps says why not.
 func TestFranzGoSuite(t *testing.T) {
+	suite.Join(t, "kafka-franz")
 	kafka := apacheKafka(t, "test-kafka-franz")
 	names := franzIntegrationTests(t)
 	for name := range franzGaps {

@@ -13,11 +13,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/test/harness"
 )
 
 // The test follows the guide's steps with the guide's configuration.
 func TestMoveFromKafka(t *testing.T) {
+	suite.Join(t, "kafka-move")
 	kafka := operator{t: t, broker: apacheKafka(t, "test-kafka-move")}
 	w := start(t)
 	logd := operator{t: t, broker: w.sidecars[0]}

@@ -11,12 +11,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/internal/testutil/tlstest"
 	"github.com/logd-io/logd/test/identity/provider"
 )
 
 // Each client has the settings of docs/ops/identity.md, and works for longer than two tokens last.
 func TestIdentityClientsRenewTheirTokens(t *testing.T) {
+	suite.Join(t, "identity")
 	const root = "../../.."
 	issuer := provider.Start(t, 15*time.Second, "http://127.0.0.1/unused")
 	w := start(t)

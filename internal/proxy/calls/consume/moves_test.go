@@ -13,6 +13,7 @@ import (
 	"github.com/logd-io/logd/internal/proxy/protocols/forward"
 	"github.com/logd-io/logd/internal/proxy/protocols/forward/forwardtest"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
@@ -26,7 +27,7 @@ func principalFromMetadata(cfg *forward.Config) {
 // there is. There is no gap, no duplicate and no error, and no move takes longer than the stall
 // timeout and a retry. (../DESIGN.md X27; P8) In virtual time.
 func TestThousandMoves(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
 	testutil.Bubble(t, func(t *testing.T) {

@@ -19,6 +19,7 @@ import (
 	"github.com/logd-io/logd/internal/proxy/protocols/forward/forwardtest"
 	"github.com/logd-io/logd/internal/proxy/routing/route"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -147,7 +148,7 @@ func requireEven(t *testing.T, got map[string]int, nodes ...string) {
 }
 
 func TestRoundRobinIsEvenWithinOnePercent(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	for _, followers := range [][]string{{"b", "c"}, {"b", "c", "d"}} {
 		t.Run(fmt.Sprint(len(followers)), func(t *testing.T) {
 			t.Run("unary", func(t *testing.T) {

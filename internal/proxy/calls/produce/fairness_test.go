@@ -13,6 +13,7 @@ import (
 	"github.com/logd-io/logd/internal/proxy/protocols/forward/forwardtest"
 	"github.com/logd-io/logd/internal/proxy/routing/route"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 )
 
@@ -29,7 +30,7 @@ func useSyncingLeader(t testing.TB, c *forwardtest.Cluster) {
 // The p99 is roughly the time of two syncs, the one in flight and the one with the client's record. Each of them
 // includes 64 KiB of the flood. (../DESIGN.md X17)
 func TestAFloodDoesNotStarveALightClient(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	for name, flood := range map[string]floodFunc{
 		"calls":                    floodCalls(32, 8000),
 		"calls with request ids":   floodCalls(64, 1000, "logd-request-id"),

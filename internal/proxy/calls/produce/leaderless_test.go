@@ -16,6 +16,7 @@ import (
 	"github.com/logd-io/logd/internal/proxy/protocols/forward"
 	"github.com/logd-io/logd/internal/proxy/protocols/forward/forwardtest"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
@@ -42,7 +43,7 @@ func requireOrder(t *testing.T, c *forwardtest.Cluster) int {
 // within the bounds, and each client's records are in the log once and in its order. (../DESIGN.md
 // X10, X13, X18; P3, P7)
 func TestLeaderlessUnderAThousandClients(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	testutil.Bubble(t, func(t *testing.T) {
 		const (
 			clients, each = 1000, 24

@@ -18,6 +18,7 @@ import (
 	"github.com/logd-io/logd/internal/proxy/protocols/forward"
 	"github.com/logd-io/logd/internal/proxy/protocols/forward/forwardtest"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 )
@@ -101,7 +102,7 @@ func TestHoldTimes(t *testing.T) {
 // waits a second. So a leader that refuses a thousand principals is not asked a thousand times as often. No principal
 // is starved. (../DESIGN.md X22)
 func TestAppendStreamsAreBudgeted(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	testutil.Bubble(t, func(t *testing.T) {
 		const principals = 200
 		c := forwardtest.NewCluster(t, "a")

@@ -21,6 +21,7 @@ import (
 	"github.com/logd-io/logd/internal/proxy/protocols/forward"
 	"github.com/logd-io/logd/internal/proxy/protocols/forward/forwardtest"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 )
@@ -30,7 +31,7 @@ import (
 // and a client's records are in its order. PRODUCE_SEED repeats one seed. (../DESIGN.md X10–X14,
 // X21)
 func TestProduceSim(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	runSeeds(t, simulate, "acknowledged", string(apierr.ReasonNotSent), string(apierr.ReasonOutcomeUnknown), string(apierr.ReasonRequestIDReused), "resent", "duplicates")
 }
 

@@ -18,6 +18,7 @@ import (
 
 	"github.com/logd-io/logd/internal/proxy/protocols/forward/forwardtest"
 	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 )
@@ -25,7 +26,7 @@ import (
 // TestTopicsSim is TestProduceSim over five topics, with conditions, batches, repeated request ids and a permission
 // that is repeatedly granted and revoked. (../DESIGN.md X10–X14, X21, X23–X25)
 func TestTopicsSim(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	runSeeds(t, func(t *testing.T, seed uint64, counts map[string]int) {
 		if err := simulateTopics(t, seed, counts, false); err != nil {
 			t.Errorf("seed %d: %v", seed, err)
@@ -34,7 +35,7 @@ func TestTopicsSim(t *testing.T) {
 }
 
 func TestTopicsSimCatchesARefusalThatEndsTheStream(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	var err error
 	for seed := uint64(0); seed < 10 && err == nil; seed++ {
 		testutil.Bubble(t, func(t *testing.T) { err = simulateTopics(t, seed, map[string]int{}, true) })

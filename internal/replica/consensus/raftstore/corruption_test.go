@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/replica/consensus/raftstore"
-	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/memfs"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/vfs"
 )
@@ -167,7 +167,7 @@ func countFailedReads(t *testing.T, s *raftstore.Store, what string) (bad int) {
 // P6: any corruption to one file of a store is harmless or is found. It is never served, and a repair from the
 // peers restores the store as it was.
 func TestEveryKindOfCorruption(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	mem := intactStore(t)
 	var files []string
 	for _, dir := range []string{"data", "data/log", "data/checkpoints"} {

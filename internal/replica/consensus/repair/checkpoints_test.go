@@ -17,6 +17,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/memfs"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/pkg/commitlog"
 )
 
@@ -45,7 +46,7 @@ func (p trimmedPeer) Checkpoint(_ context.Context, _ string, max uint64, take fu
 
 // I34: the log has ten entries of term 1. The third is corrupt, and the peer no longer has it.
 func TestALogStartsAtThePeersBase(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	for name, c := range map[string]struct {
 		peer        trimmedPeer
 		start, last uint64

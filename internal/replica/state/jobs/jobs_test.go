@@ -11,7 +11,7 @@ import (
 
 	"github.com/logd-io/logd/internal/replica/state/jobs"
 	"github.com/logd-io/logd/internal/replica/state/row"
-	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
@@ -64,7 +64,7 @@ func requireSound(t *testing.T, table *jobs.Table, from, to record.Offset) {
 }
 
 func TestRandomMarksLeaveASoundTable(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	for seed := range uint64(30) {
 		rng, table, copied := rand.New(rand.NewPCG(seed, 0)), jobs.New(0), jobs.New(0)
 		rules := jobs.Rules{QueueConfig: record.QueueConfig{ByKey: true, MaxOpen: 5}, Quota: jobs.Quota{Limit: 25}, End: end, Budget: 2}

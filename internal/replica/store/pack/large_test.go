@@ -16,7 +16,7 @@ import (
 
 	"github.com/logd-io/logd/internal/base/wait"
 	"github.com/logd-io/logd/internal/replica/state/manifest"
-	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
@@ -155,7 +155,7 @@ func liveBytes() int64 {
 }
 
 func TestAScannerKeepsItsMemoryWithAHundredTopicsOfLargeRecords(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	r := newRig(t, 1)
 	large := largeBatch(record.MaxLargeBytes, 0)
 	for topic := range uint64(100) {

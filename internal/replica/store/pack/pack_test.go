@@ -12,14 +12,14 @@ import (
 
 	"github.com/logd-io/logd/internal/replica/state/manifest"
 	"github.com/logd-io/logd/internal/replica/state/row"
-	"github.com/logd-io/logd/internal/testutil"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/pkg/commitlog"
 	"github.com/logd-io/logd/pkg/vfs"
 )
 
 func TestRandomTasksKeepExactlyTheRetainedRecords(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	for seed := range uint64(6) {
 		r := newRig(t, seed)
 		r.pins[1], r.pins[2] = 7, 2
@@ -167,7 +167,7 @@ func TestAMissingRunHidesNoOther(t *testing.T) {
 }
 
 func TestScanSortsFiftyThousandTopics(t *testing.T) {
-	testutil.Heavy(t)
+	suite.Join(t, "heavy")
 	r := newRig(t, 1)
 	for i := range 100_000 {
 		r.write(uint64(1+i%50_000), 1, 400) // two exceed a topic's share of the memory

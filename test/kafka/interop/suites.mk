@@ -1,4 +1,37 @@
-# These rules install Kafka's clients and applications into KAFKA_TOOLS. The root's Makefile includes them.
+# Kafka's suites, and the rules that install its clients and applications. README.md lists what they need.
+
+KAFKA_TOOLS := $(TOOLS)/_kafka
+# kafka-python 2.0.2, which only make test-kafka runs, needs Python 3.11 or older.
+OLD_PYTHON ?= /usr/bin/python3
+
+# This is a separate module, so that logd does not depend on sarama or kafka-go.
+KAFKA_TEST = cd test/kafka/interop && $(TEST) -parallel 4 .
+WITH_KAFKA = test/kafka/interop/with-kafka.sh $(KAFKA_TOOLS)/broker/jars
+
+.PHONY: test-kafka test-kafka-quick test-kafka-differential test-kafka-franz test-kafka-move
+
+### test-kafka-quick: run the part of test-kafka that CI runs
+test-kafka-quick: build kafka-clients
+	$(KAFKA_TEST) -short $(TEST_FLAGS)
+
+### test-kafka: run Kafka's clients, scripts and applications, then test-kafka-differential, -franz and -move
+test-kafka: $(KAFKA_TOOLS)/java-3/Driver.class $(KAFKA_TOOLS)/python-old/installed $(KAFKA_TOOLS)/admin/jars
+test-kafka: build kafka-clients kafka-applications
+	@status=0; \
+	($(KAFKA_TEST) $(TEST_FLAGS)) || status=1; \
+	$(if $(findstring -run,$(TEST_FLAGS)),true,$(MAKE) --no-print-directory -k -j1 test-kafka-differential test-kafka-franz test-kafka-move) && exit $$status
+
+### test-kafka-differential: send the same random calls to logd and to Apache Kafka
+test-kafka-differential: $(KAFKA_TOOLS)/broker/jars
+	$(WITH_KAFKA) $(SUITE) $(TEST_FLAGS)
+
+### test-kafka-franz: run franz-go's integration tests against logd and Apache Kafka
+test-kafka-franz: $(addprefix $(KAFKA_TOOLS)/,broker/jars kgo.test) build
+	$(WITH_KAFKA) $(SUITE) -parallel 4 $(TEST_FLAGS)
+
+### test-kafka-move: move records and offsets from Apache Kafka as the guide says
+test-kafka-move: $(patsubst %,$(KAFKA_TOOLS)/%/jars,broker admin mirror-maker) build
+	$(WITH_KAFKA) $(SUITE) $(TEST_FLAGS)
 
 KAFKA_DRIVERS := test/kafka/interop/drivers
 KAFKA_APPS    := test/kafka/interop/apps

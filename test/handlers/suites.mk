@@ -1,6 +1,17 @@
-# These rules install the libraries of the handlers into HANDLER_TOOLS. The root's Makefile includes them.
+# The handlers' suite and benchmark, and the rules that install their libraries.
 
-HANDLERS := $(addprefix $(HANDLER_TOOLS)/,stubs/generated node/handler.mjs)
+HANDLER_TOOLS := $(TOOLS)/_handlers
+HANDLERS      := $(addprefix $(HANDLER_TOOLS)/,stubs/generated node/handler.mjs)
+
+.PHONY: test-handlers bench-handlers
+
+### test-handlers: run stock handlers in Python, Node and Go behind deliver blocks, under kills; needs Python and npm
+test-handlers: $(HANDLERS)
+	$(SUITE) -v $(TEST_FLAGS) -libraries $(HANDLER_TOOLS)
+
+### bench-handlers: measure a deliver block beside a worker of the Go client (BENCH=Deliver/grpc, TEST_FLAGS)
+bench-handlers:
+	$(GO) test -vet off -timeout $(TEST_TIMEOUT) -run '^$$' -bench '$(BENCH)' -benchtime 3x $(TEST_FLAGS) ./test/handlers
 
 $(HANDLER_TOOLS)/python/installed: test/handlers/python/requirements.txt
 	python3 -m venv --clear $(@D)
