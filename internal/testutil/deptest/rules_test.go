@@ -108,7 +108,7 @@ var testOnly = []string{
 var only = map[string]deptest.Only{
 	"testing": {Library: "testing/...", By: testOnly, Why: "test code stays out of binaries"},
 	"testify": {Library: "github.com/stretchr/testify/...", By: testOnly, Why: "test code stays out of binaries"},
-	"flag":    {Library: "flag", By: []string{"cmd/logd", "cmd/logproxy", "cmd/internal/admincmd", "config", "internal/clients/cli", "cmd/internal/validate", "internal/clients/cli/clitest", "internal/base/syntax", "examples/...", "test/...", "tools/dist"}, Why: "the logic of a command takes plain options"},
+	"flag":    {Library: "flag", By: []string{"cmd/logd", "cmd/logproxy", "cmd/internal/admincmd", "config", "internal/clients/cli", "cmd/internal/validate", "internal/clients/cli/clitest", "internal/base/syntax", "internal/testutil/suite", "examples/...", "test/...", "tools/dist"}, Why: "the logic of a command takes plain options"},
 	"porcupine": {
 		Library: "github.com/anishathalye/porcupine/...", By: []string{"test/history/linear"},
 		Why: "it is a second opinion on histories, for tests only",
