@@ -58,7 +58,6 @@ backup -topic orders -from 1000 -to 2000 | zstd >part.zst`,
 					defer written.Stop()
 					result, err = backup.Write(ctx, c, w, backup.Options{
 						Topic: *topic, From: record.Offset(*from), To: record.Offset(*to), Timeout: connect.Timeout, Progress: written.Store,
-						IsAdmin: connect.IsAdmin(),
 					})
 					return err
 				})

@@ -28,7 +28,7 @@ import (
 
 // fakeBackupNode is a fake node for backups. The test supplies its responses.
 type fakeBackupNode struct {
-	fakeNode
+	nodev1.UnimplementedNodeServer
 	plan             func() (*nodev1.BackupPlan, error) // nil: the log has [2, 12)
 	stream           backupStream                       // serves the streams, one after the other
 	requestedOffsets []uint64                           // the offset that each stream asked for
@@ -64,7 +64,8 @@ func receiveBackupRequest(s nodev1.Node_FetchBackupPagesServer) (*nodev1.FetchBa
 const backupClusterID = "3a3a1e60-8b5e-4a3e-9f1c-1f3a7d1f0c55"
 
 func planOf(first, next uint64) *nodev1.BackupPlan {
-	return &nodev1.BackupPlan{ClusterId: backupClusterID, Begin: first, End: next, Topics: []*nodev1.BackupTopic{{Name: "default", Id: 1, First: first, Next: next}}}
+	topic := &nodev1.BackupTopic{Name: "default", Id: 1, First: first, Next: next, Settings: &nodev1.TopicSettings{}}
+	return &nodev1.BackupPlan{ClusterId: backupClusterID, Begin: first, End: next, Topics: []*nodev1.BackupTopic{topic}}
 }
 
 // fetchResponse returns a response with count batches of two records each. The first batch starts at the given offset.
@@ -87,19 +88,16 @@ func backUp(t *testing.T, a *fakeBackupNode, args ...string) (file string, got r
 }
 
 func TestBackupSaysThatANodeIsTooOld(t *testing.T) {
-	ca := tlstest.NewCA(t, "test")
-	conf := ca.Source(t, tlsconf.RoleStorage, "n1").Server([]string{tlsconf.ALPNgRPC}, tlsconf.RoleAdmin)
-	admin := ca.Files(t, tlsconf.RoleAdmin, "you")
-	view := &nodev1.ClusterView{NodeId: "n1.00000001", Ready: true, Format: protocol.Oldest - 1}
-	for peer, node := range map[string]nodev1.NodeServer{
-		"node n1.00000001": &fakeBackupNode{fakeNode: fakeNode{view: view}},
-		"the server":       nodev1.UnimplementedNodeServer{},
+	withoutSettings := planOf(2, 12)
+	withoutSettings.Topics[0].Settings = nil
+	for name, node := range map[string]nodev1.NodeServer{
+		"a plan without settings": &fakeBackupNode{plan: func() (*nodev1.BackupPlan, error) { return withoutSettings, nil }},
+		"no plan":                 nodev1.UnimplementedNodeServer{},
 	} {
-		addr := serve(t, func(srv *grpc.Server) { nodev1.RegisterNodeServer(srv, node) }, grpc.Creds(credentials.NewTLS(conf)))
-		got := logd(t, "", "backup", "-address", addr, "-ca-cert", admin.CA, "-cert", admin.Cert, "-key", admin.Key)
-		require.Equal(t, 1, got.code)
-		require.Empty(t, got.stdout)
-		require.Contains(t, got.stderr, protocol.TooOld(peer).Error())
+		got := logd(t, "", "backup", "-address", serve(t, func(srv *grpc.Server) { nodev1.RegisterNodeServer(srv, node) }))
+		require.Equal(t, 1, got.code, name)
+		require.Empty(t, got.stdout, name)
+		require.Contains(t, got.stderr, protocol.TooOld("the server").Error(), name)
 	}
 }
 

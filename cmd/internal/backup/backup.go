@@ -30,8 +30,6 @@ type Options struct {
 	// WithLetters adds the dead letters of Topic, which must be a bare name. Either may be missing. It needs the permission
 	// to back up all topics.
 	WithLetters bool
-	// IsAdmin lets the backup ask for the node's protocol. A node denies that to other roles, and reports each denial.
-	IsAdmin bool
 
 	pageBytes uint32 // of a plan; 0 outside tests
 }
@@ -150,11 +148,6 @@ func (b *job) makePlan(ctx context.Context) (transient bool, err error) {
 	scope := b.Topic
 	if b.WithLetters { // a node plans one topic or all
 		scope = ""
-	}
-	if b.IsAdmin {
-		if err := b.source.checkProtocol(ctx); err != nil {
-			return b.isTransient(err), err
-		}
 	}
 	b.plan, err = b.source.plan(ctx, scope)
 	if err != nil {

@@ -4,17 +4,16 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/logd-io/logd/cmd/internal/nodes"
 	"github.com/logd-io/logd/internal/clients/cli"
 	"github.com/logd-io/logd/internal/replica/export"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/internal/wire/pages"
 	"github.com/logd-io/logd/internal/wire/protocol"
-	"github.com/logd-io/logd/pkg/apierr"
 )
 
 // source is the node that a backup reads.
@@ -25,21 +24,7 @@ type source struct {
 	pageBytes uint32
 }
 
-// checkProtocol fails if the node is too old. A proxy shows no view, and a policy may deny it, so a refusal is no error.
-func (s source) checkProtocol(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, s.timeout)
-	defer cancel()
-	view, err := nodes.FirstView(ctx, s.node)
-	switch {
-	case err == nil:
-		return protocol.CheckView(view)
-	case apierr.Answered(err):
-		return nil
-	}
-	return err
-}
-
-// plan returns what a backup of the topic contains; "" means all topics.
+// plan returns what a backup of the topic contains; "" means all topics. It fails if the node is too old.
 func (s source) plan(ctx context.Context, topic string) (plan *nodev1.BackupPlan, _ error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -54,7 +39,9 @@ func (s source) plan(ctx context.Context, topic string) (plan *nodev1.BackupPlan
 			proto.Merge(whole, page)
 		})
 	}
-	if cli.Code(err) == "Unimplemented" {
+	// An older node has no such method, or sends the settings in other fields. Its backup would lack them, and look complete.
+	lacksSettings := func(t *nodev1.BackupTopic) bool { return t.GetSettings() == nil }
+	if cli.Code(err) == "Unimplemented" || slices.ContainsFunc(plan.GetTopics(), lacksSettings) {
 		return nil, protocol.TooOld("the server")
 	}
 	return plan, cmp.Or(context.Cause(ctx), err)

@@ -147,15 +147,6 @@ func (c *Certs) source() (*tlsconf.Source, error) {
 	return mapping.Load(tlsconf.Files{CA: c.CACert, Cert: c.Cert, Key: c.Key})
 }
 
-// IsAdmin reports whether the command acts with a certificate of role admin. A token replaces that identity.
-func (c *Connect) IsAdmin() bool {
-	if token, _ := c.token(); token != "" {
-		return false
-	}
-	source, err := c.source()
-	return err == nil && source.Identity().Role == tlsconf.RoleAdmin
-}
-
 // UseNode replaces the address and all credentials, for a command that is given the directory of a server. LOGD_TOKEN may
 // then be that server's own setting.
 func (c *Connect) UseNode(address string, certs Certs) {

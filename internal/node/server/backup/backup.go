@@ -50,7 +50,7 @@ func (s *Service) PlanBackupPages(req *nodev1.PlanBackupRequest, stream grpc.Ser
 // cursors and queues comes from the same entry. So the backup contains the output or the dead letter of a record if
 // and only if its consumer has finished that record.
 func (s *Service) plan(ctx context.Context, req *nodev1.PlanBackupRequest, w *planWriter) (err error) {
-	// An export has the number of its format. An earlier one lacks some settings and jobs, and the backup would look complete without them.
+	// An export has the number of its format. An earlier one has no gaps and no kept null values, so its restore would delete keys.
 	if err := protocol.Check("this logd backup", req.GetExportVersion()); err != nil {
 		return err
 	}
@@ -143,7 +143,7 @@ func (s *Service) snapshot(ctx context.Context, req *nodev1.PlanBackupRequest, c
 			return snap, err
 		}
 		lowest, err := s.Catalog.Records.Lowest(t)
-		if err := cmp.Or(err, checkKeptNulls(&t, req), checkGaps(&t, req), ctx.Err()); err != nil {
+		if err := cmp.Or(err, ctx.Err()); err != nil {
 			return snap, err
 		}
 		row := backupTopic(&t, lowest)
@@ -180,15 +180,6 @@ func (s *Service) snapshot(ctx context.Context, req *nodev1.PlanBackupRequest, c
 		}
 	}
 	return snap, nil
-}
-
-// checkKeptNulls refuses a program of protocol 5 if its backup would delete keys.
-func checkKeptNulls(t *catalog.Topic, req *nodev1.PlanBackupRequest) error {
-	if !t.KeepsNulls() || req.GetExportVersion() >= export.VersionKeptNulls {
-		return nil
-	}
-	return apierr.Failed{Why: fmt.Sprintf("topic %q has null values from before format 5, which this version of logd backup would restore as deletions: "+
-		"use a logd of the nodes' version", t.Name)}
 }
 
 func findTopic(sorted []catalog.Topic, name string) (int, bool) {

@@ -16,7 +16,6 @@ import (
 	"github.com/logd-io/logd/internal/node/server/call"
 	"github.com/logd-io/logd/internal/node/server/progress"
 	"github.com/logd-io/logd/internal/node/server/read"
-	"github.com/logd-io/logd/internal/replica/export"
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
@@ -420,13 +419,4 @@ func (b *backupStream) advance(id, next uint64) {
 	if t.GetFirst() >= t.GetNext() {
 		delete(b.missing, id)
 	}
-}
-
-// checkGaps refuses a program of protocol 5, which would take a gap for missing records.
-func checkGaps(t *catalog.Topic, req *nodev1.PlanBackupRequest) error {
-	if t.Gaps() == nil || req.GetExportVersion() >= export.VersionKeptNulls {
-		return nil
-	}
-	return apierr.Failed{Why: fmt.Sprintf("topic %q has a gap from a restore or a failover, which this version of logd backup cannot store: "+
-		"use a logd of the nodes' version", t.Name)}
 }
