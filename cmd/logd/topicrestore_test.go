@@ -187,13 +187,13 @@ func TestNoRestorePointOutlastsAnErasure(t *testing.T) {
 	}
 }
 
-// olderCluster describes itself as a cluster in format 4 does.
+// olderCluster describes a cluster whose format is no longer served.
 type olderCluster struct {
 	nodev1.UnimplementedMirrorServer
 }
 
 func (olderCluster) DescribePages(stream nodev1.Mirror_DescribePagesServer) error {
-	return stream.Send(&nodev1.Description{Format: 4})
+	return stream.Send(&nodev1.Description{Format: protocol.Oldest - 1})
 }
 
 func TestTopicRestoreSaysThatAClusterIsTooOld(t *testing.T) {

@@ -6,7 +6,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/internal/wire/apiconf"
-	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
@@ -24,17 +23,4 @@ func TestCompressionIsCopied(t *testing.T) {
 	a.alterKafka("events", "compression.type", "producer")
 	mirrorOnce(a, b)
 	require.Zero(t, apiconf.FromNode(b.copyOf("events")).Compression)
-}
-
-// If the mirror expected other settings than the target stores, it would send the binding again after each survey.
-func TestTheMirrorExpectsWhatATargetMakesOfKafkasCompression(t *testing.T) {
-	const settings = "compression.type=zstd\n"
-	for _, inSource := range []record.Compression{record.NoCompression, record.Zstd} {
-		p := &pair{
-			source: &nodev1.MirrorTopic{KafkaSettings: settings, Compression: uint32(inSource)},
-			target: &nodev1.MirrorTopic{KafkaSettings: settings, Compression: uint32(record.Zstd)},
-		}
-		require.Equal(t, record.Zstd, configOf(p.source).Compression)
-		require.False(t, new(comparison).hasOutdatedKafkaSettings(p))
-	}
 }

@@ -89,7 +89,7 @@ func TestTheStreamDoesNotRestoreAnOldRetainAge(t *testing.T) {
 	s := &session{Mirror: newMirror(a, b), task: &task{}, read: &nodev1.ReadRequest{Offsets: map[uint64]uint64{}}}
 	require.NoError(t, s.survey(ctx))
 	require.NoError(t, s.write(ctx, &nodev1.ReadResponse{
-		Topics:  []*nodev1.MirrorTopic{{Name: "orders", Id: topic.GetId(), RetainNanos: int64(time.Second)}},
+		Topics:  []*nodev1.MirrorTopic{{Name: "orders", Id: topic.GetId(), Settings: &nodev1.TopicSettings{RetainNanos: int64(time.Second)}}},
 		Batches: []*nodev1.MirrorBatch{{Topic: "orders", TopicId: topic.GetId(), Count: 1, Records: []byte{0}}},
 	}, inbox{}))
 	copied, err := b.Topic("orders").Describe(ctx)

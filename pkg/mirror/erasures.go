@@ -48,11 +48,9 @@ func (c *comparison) hasMissedErasures(p *pair) bool {
 	return c.lacksErasures(p) && p.source.GetErasures().GetForgotten() > c.followed(p)
 }
 
-func (c *comparison) canFollowErasures() bool { return c.target.GetFormat() >= entry.Format6 }
-
 // stopForErasures stops a copy that can never learn which of its records are erased.
 func (c *comparison) stopForErasures(p *pair) {
-	if p.isFlowing() && p.target.GetWritten() && c.canFollowErasures() && c.hasMissedErasures(p) {
+	if p.isFlowing() && p.target.GetWritten() && c.hasMissedErasures(p) {
 		p.stop(Outdated, "the source has forgotten erasures that the copy has not followed, so it may have erased records: %s", p.adviceForOutdated())
 	}
 }
@@ -87,9 +85,6 @@ func (s *session) dueErasures(p *pair) int64 {
 // followErasures is a survey's step for the erasures.
 func (s *session) followErasures(ctx context.Context) error {
 	c := s.current
-	if !c.canFollowErasures() {
-		return nil
-	}
 	behind := map[uint64]*pair{} // by the id in the source
 	for _, p := range c.pairs {
 		switch {
@@ -184,17 +179,6 @@ func (s *session) erase(ctx context.Context, p *pair, e *nodev1.MirrorErasure) e
 	if skipsGap {
 		s.hasConsumers = false // the last snapshot has left this topic out, so a catch-up is not over
 		return errReplan
-	}
-	return nil
-}
-
-// erasureProblems returns why the target keeps erased records for longer than its lag explains.
-func (c *comparison) erasureProblems() []string {
-	switch {
-	case c.erasureRefusal != "":
-		return []string{"the target cannot follow an erasure yet: " + c.erasureRefusal}
-	case !c.canFollowErasures() && slices.ContainsFunc(c.pairs, c.lacksErasures):
-		return []string{"the target keeps erased records until it has format 6: run logd operator upgrade there"}
 	}
 	return nil
 }

@@ -20,17 +20,6 @@ func oldestOf(t *nodev1.MirrorTopic) uint64 {
 	return t.GetLowest()
 }
 
-// stopForPins sends nothing to a target that lacks pinned jobs, and would drop them at the end of their fill.
-func (c *comparison) stopForPins(p *pair) {
-	if p.source == nil || p.source.FirstPin == nil || c.target.GetFormat() >= entry.Format6 {
-		return
-	}
-	needsFill := p.next < p.source.GetLowest() || p.target.GetFilling()
-	if needsFill && !configOf(p.source).KeepUnfinished && c.mayBeBound(p) {
-		p.stop(Refused, "its pinned jobs need format 6, since it has no keep_unfinished: run logd operator upgrade in the target")
-	}
-}
-
 // isFirstCopy reports whether the copy is empty, or still lacks records that the source had when it began.
 func (p *pair) isFirstCopy() bool {
 	return !p.target.GetWritten() || p.next < p.target.GetOrigin().GetFirstEnd()

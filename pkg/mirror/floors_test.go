@@ -10,7 +10,6 @@ import (
 
 	"github.com/logd-io/logd/internal/wire/apiconf"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
-	"github.com/logd-io/logd/internal/wire/protocol"
 	"github.com/logd-io/logd/pkg/client"
 )
 
@@ -206,17 +205,11 @@ func TestACopyHasItsSize(t *testing.T) {
 	require.EqualValues(t, 1<<30, apiconf.FromNode(b.copyOf("sized")).RetainSize)
 }
 
-func TestPinnedJobsWithoutKeepUnfinishedWaitForATargetInFormat6(t *testing.T) {
+func TestPinnedJobsAreCopiedWithoutKeepUnfinished(t *testing.T) {
 	ctx, a, b := twoSites(t)
 	a.keepUnfinished(time.Second)
 	a.pinJobs()
 	must(a.Topic("in").Set(ctx, client.TopicSettings{RetainSize: new(uint64(0)), KeepUnfinished: new(false)}))
-	m := newMirror(a, b)
-	seeInFormat(&m.target, protocol.Oldest)
-	require.NoError(t, m.run(ctx, &task{isCatchUp: true}))
-	require.Contains(t, topicOf(m.Last(), "in").Problem, "its pinned jobs need format 6")
-	require.Nil(t, b.copyOf("in"))
-
 	require.Empty(t, mirrorOnce(a, b).Problems)
 	must(newMirror(a, b).Promote(ctx, "", false))
 	b.pack()

@@ -280,9 +280,6 @@ func (s *session) copy(ctx context.Context, batches []*nodev1.MirrorBatch) error
 		if clean := s.read.GetCleans()[b.GetTopicId()]; clean != 0 {
 			put(&req.Cleans, b.GetTopicId(), clean)
 		}
-		if b.GetDone() != nil && s.current.target.GetFormat() < entry.Format6 {
-			b.Done, b.InputTopicId = entry.DoneForFormat5(b.GetDone(), b.GetInputTopicId())
-		}
 	}
 	timeout := callTimeout * time.Duration(1+recordBytes(batches)/bytesPerTimeout)
 	err := s.target.call(ctx, timeout, func(ctx context.Context, leader nodev1.MirrorClient) error {

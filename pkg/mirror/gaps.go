@@ -1,11 +1,8 @@
 package mirror
 
 import (
-	"errors"
 	"slices"
-	"time"
 
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/internal/wire/record"
 )
@@ -29,31 +26,7 @@ func (c *comparison) knowsGaps(resp *nodev1.ReadResponse) bool {
 	})
 }
 
-// mayBeBound reports whether the mirror, or a skip, may send the topic's binding to the target.
-func (c *comparison) mayBeBound(p *pair) bool {
-	return (p.state == New || p.state == Outdated || p.state == Gap || p.isFlowing()) && stateOf(c.link) != entry.Promote
-}
-
-// stopForGaps sends nothing to a target that cannot leave out the offsets that its source has.
-func (c *comparison) stopForGaps(p *pair) {
-	if p.source.GetGaps() != nil && c.target.GetFormat() < entry.Format6 && c.mayBeBound(p) {
-		p.stop(Refused, "its gap from a restore or a failover needs format 6: run logd operator upgrade in the target")
-	}
-}
-
 // LeaveNoGap makes a forced promotion continue each topic where its copy ends. That suits only a source that has taken no later record.
 //
 // This method is not part of the stable API.
 func (m *Mirror) LeaveNoGap() { m.leavesNoGap = true }
-
-// forcedJump returns the offset at which the topics of a target continue that may lack records.
-func (m *Mirror) forcedJump(target *nodev1.Description) (record.Offset, error) {
-	switch {
-	case m.leavesNoGap:
-		return 0, nil
-	case target.GetFormat() < entry.Format6:
-		return 0, errors.New("the target is not promoted: new records would reuse the offsets of lost ones, since gaps need format 6. " +
-			"Run logd operator upgrade in the target, or accept that with -no-gap")
-	}
-	return record.JumpTarget(time.Now()), nil
-}

@@ -13,7 +13,7 @@ func keysOf(t *nodev1.MirrorTopic) entry.SourceKeys {
 	k := t.GetCompaction()
 	return entry.SourceKeys{
 		Clean: record.Offset(k.GetClean()), Horizon: record.Offset(k.GetHorizon()), Through: record.Offset(k.GetThrough()),
-		DoubtfulBefore: record.Offset(max(k.GetDoubtfulBefore(), t.GetDoubtfulBefore())), RevivedBefore: record.Offset(t.GetRevivedBefore()),
+		DoubtfulBefore: record.Offset(t.GetDoubtfulBefore()), RevivedBefore: record.Offset(t.GetRevivedBefore()),
 	}
 }
 
@@ -34,14 +34,6 @@ func (p *pair) hasOutdatedTombstones() bool {
 	lacksErasure := target.ErasedEnd < source.ErasedEnd && source.ErasedEnd <= next
 	lacksKeptNulls := max(target.KeptNullsEnd, target.NullsEnd) < source.KeptNullsEnd // below NullsEnd they are tombstones by now
 	return lacksErasure || lacksKeptNulls || target.NullsEnd < min(source.NullsEnd, next) || target.MinHorizon < source.MinHorizon
-}
-
-// stopForNulls sends no bindings and records to a target that would take null values for tombstones, and delete their keys.
-func (c *comparison) stopForNulls(p *pair) {
-	losesNulls := tombstonesOf(p.source).KeptNullsEnd > 0 && c.target.GetFormat() < entry.Format6
-	if losesNulls && c.mayBeBound(p) {
-		p.stop(Refused, "its null values from before format 5 need format 6: run logd operator upgrade in the target")
-	}
 }
 
 // clean returns the Origin.Clean that the copy has after this survey.

@@ -7,7 +7,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
-	"github.com/logd-io/logd/internal/wire/protocol"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"
@@ -97,22 +96,13 @@ func keepNulls(source *cluster) {
 	})
 }
 
-func TestKeptNullValuesStopTheirTopicUntilTheTargetHasFormat6(t *testing.T) {
+func TestACopyKeepsTheNullValuesThatItsSourceKeeps(t *testing.T) {
 	ctx, a, b := twoSites(t)
 	a.setKeys("k", client.KeysHistory) // so that the source does keep the null values
 	a.put("k", "x")
 	a.putNull("k", "x")
-	a.produce("plain", 1)
 	m := newMirror(a, b)
 	keepNulls(&m.source)
-	seeInFormat(&m.target, protocol.Oldest)
-	require.NoError(t, m.run(ctx, &task{isCatchUp: true}))
-	require.Equal(t, Refused, topicOf(m.Last(), "k").State)
-	require.Contains(t, topicOf(m.Last(), "k").Problem, "run logd operator upgrade in the target")
-	require.Nil(t, b.copyOf("k"))
-	require.NoError(t, checkEqual(a, b, "plain"))
-
-	redial(&m.target)
 	require.NoError(t, m.run(ctx, &task{isCatchUp: true}))
 	require.Empty(t, m.Last().Problems)
 	require.NoError(t, checkEqual(a, b, "k"))

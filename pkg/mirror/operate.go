@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
+	"github.com/logd-io/logd/internal/wire/record"
 )
 
 // ErrIncomplete refuses a promotion that may lose records, or that meets one of the obstacles in obstacles.go.
@@ -111,11 +113,8 @@ func (m *Mirror) Promote(ctx context.Context, peer string, force bool) (Status, 
 	// A promoted target refuses every mirror, so the records that it lacks now can never be copied.
 	promotion := entry.MirrorChange{Op: entry.Promote, Peer: c.link.GetPeer(), Patterns: c.link.GetPatterns()}
 	isComplete := drainErr == nil || errors.Is(drainErr, ErrPromoted)
-	if force && !isComplete {
-		var err error
-		if promotion.JumpTo, err = m.forcedJump(c.target); err != nil {
-			return Status{}, err
-		}
+	if force && !isComplete && !m.leavesNoGap {
+		promotion.JumpTo = record.JumpTarget(time.Now())
 	}
 	if isComplete || force {
 		if err := m.target.require(ctx, promotion); err != nil {

@@ -12,7 +12,6 @@ import (
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/largetest"
-	"github.com/logd-io/logd/internal/wire/protocol"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
@@ -195,18 +194,6 @@ func TestAnOutputFinishesItsInputsInAllPartitionsOfACopy(t *testing.T) {
 			}
 		})
 	}
-}
-
-// R4
-func TestATargetInFormat5AdmitsThatItHasMissedATopicToken(t *testing.T) {
-	a, b := sitesWithOrders(t)
-	a.output(a.next("", 5))
-	m := newMirror(a, b)
-	seeInFormat(&m.target, protocol.Oldest)
-	promoteWithoutSnapshot(a, m)
-	require.NoError(t, checkEqual(a, b, "out"))
-	require.Equal(t, []Consumer{everyConsumer}, mayRepeat(a, b))
-	require.Equal(t, a.order("orders"), b.unread())
 }
 
 // R13. The mirrors of these tests take one cursor with a long name for a full entry.

@@ -29,7 +29,7 @@ const (
 	Outdated  State = "outdated" // it has missed tombstones or erasures
 	Recreated State = "recreated"
 	Foreign   State = "foreign"
-	Refused   State = "refused" // by a limit, a seal or the format of the target
+	Refused   State = "refused" // by a limit or a seal of the target
 )
 
 // pair holds the source's and the target's topic of one name. Either may be nil.
@@ -107,11 +107,8 @@ func compare(source, target *nodev1.Description, link *nodev1.MirrorLink, matche
 		}
 		p.wasNew = p.state == New
 		c.stopForErasures(p)
-		c.stopForNulls(p)
-		c.stopForGaps(p)
-		c.stopForPins(p)
-		p.deletedQueues = c.newDeletedQueues(p)
-		p.ageRaises = c.newAgeRaises(p)
+		p.deletedQueues = p.newDeletedQueues()
+		p.ageRaises = p.newAgeRaises()
 		c.stopWithFirstPartition(p)
 		if p.state != "" {
 			c.pairs = append(c.pairs, p)
@@ -355,27 +352,27 @@ func (c *comparison) isBindingNeeded(p *pair) bool {
 		return false
 	}
 	o := p.target.GetOrigin()
-	hasOutdatedSettings := configOf(p.source) != apiconf.FromNode(o) || p.hasOutdatedAppendOnlyFrom() || c.hasOutdatedKafkaSettings(p)
+	hasOutdatedSettings := apiconf.FromNode(p.source) != apiconf.FromNode(o) || p.hasOutdatedAppendOnlyFrom() || c.hasOutdatedKafkaSettings(p)
 	hasOutdatedKeys := p.hasOutdatedKeys() || p.hasOutdatedTombstones()
 	hasNotes := p.deletedQueues != "" || p.ageRaises != nil
 	return p.source.GetNext() > o.GetSeen() || hasOutdatedKeys || hasOutdatedSettings || p.awaitsGrowth() || hasNotes
 }
 
-// newAgeRaises returns the raises of the source's age if the target lacks one, and can store them.
-func (c *comparison) newAgeRaises(p *pair) *entry.AgeRaises {
+// newAgeRaises returns the raises of the source's age if the target lacks one.
+func (p *pair) newAgeRaises() *entry.AgeRaises {
 	raises := entry.DecodeAgeRaises(p.source.GetAgeRaises())
 	own := entry.DecodeAgeRaises(p.target.GetAgeRaises())
-	if c.target.GetFormat() < entry.Format6 || own.Following(raises) == own {
+	if own.Following(raises) == own {
 		return nil
 	}
 	return raises
 }
 
-// newDeletedQueues returns the source's deleted queues if the target lacks one, and can store them.
-func (c *comparison) newDeletedQueues(p *pair) record.QueueNames {
+// newDeletedQueues returns the source's deleted queues if the target lacks one.
+func (p *pair) newDeletedQueues() record.QueueNames {
 	names := record.QueueNames(p.source.GetDeletedQueues())
 	lacks := func(name string) bool { return !record.QueueNames(p.target.GetDeletedQueues()).Has(name) }
-	if c.target.GetFormat() < entry.Format6 || !slices.ContainsFunc(names.All(), lacks) {
+	if !slices.ContainsFunc(names.All(), lacks) {
 		return ""
 	}
 	return names
@@ -386,7 +383,7 @@ func (p *pair) binding() entry.Binding {
 	keys.Through = 0 // it concerns the copy only once a stream reaches a compacted range
 	return entry.Binding{
 		Name: p.name, SourceID: p.source.GetId(), TargetID: p.target.GetId(),
-		First: record.Offset(p.next), Seen: record.Offset(p.source.GetNext()), Config: configOf(p.source), Keys: keys,
+		First: record.Offset(p.next), Seen: record.Offset(p.source.GetNext()), Config: apiconf.FromNode(p.source), Keys: keys,
 		AppendOnlyFrom: record.Offset(p.source.GetAppendOnlyFrom()), KafkaSettings: kafkaSettingsOf(p.source),
 		Tombstones: tombstonesOf(p.source), Gaps: record.GapsOf(p.source.GetGaps()), DeletedQueues: p.deletedQueues, AgeRaises: p.ageRaises,
 	}

@@ -78,15 +78,9 @@ func kafkaSettingsOf(t *nodev1.MirrorTopic) record.KafkaSettings {
 	return record.KafkaSettings(t.GetKafkaSettings())
 }
 
-// configOf returns the settings of a source's topic as the target stores them, which derives compression from Kafka's setting.
-// If the mirror expected anything else, it would send the binding again after each survey.
-func configOf(t *nodev1.MirrorTopic) record.TopicConfig {
-	return kafkaconf.AdoptCompression(apiconf.FromNode(t), kafkaSettingsOf(t))
-}
-
 // hasOutdatedKafkaSettings ignores the pairs that a setting of the copy overrides, as the target does.
 func (c *comparison) hasOutdatedKafkaSettings(p *pair) bool {
-	source := kafkaconf.Topic{Config: configOf(p.source), Pairs: kafkaSettingsOf(p.source)}
+	source := kafkaconf.Topic{Config: apiconf.FromNode(p.source), Pairs: kafkaSettingsOf(p.source)}
 	want := source.ForCopy(apiconf.FromNode(p.target), int(c.target.GetFormat()), c.link.GetRestore())
 	return string(want) != p.target.GetKafkaSettings()
 }

@@ -146,14 +146,17 @@ func (c *comparison) status() Status {
 		if why := p.skippingConsumer(); why != "" {
 			s.Problems = append(s.Problems, why)
 		}
-		t.LacksErasures = c.canFollowErasures() && c.lacksErasures(p)
+		t.LacksErasures = c.lacksErasures(p)
 		t.Dropped = p.dropped()
 		s.Dropped += t.Dropped
 		s.LagRecords += t.LagRecords
 		s.LagSeconds = max(s.LagSeconds, t.LagSeconds)
 		s.Topics = append(s.Topics, t)
 	}
-	s.Problems = append(truncateProblems(s.Problems), c.erasureProblems()...)
+	s.Problems = truncateProblems(s.Problems)
+	if c.erasureRefusal != "" {
+		s.Problems = append(s.Problems, "the target cannot follow an erasure yet: "+c.erasureRefusal)
+	}
 	return s
 }
 

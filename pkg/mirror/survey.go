@@ -163,7 +163,7 @@ func (c *comparison) bindings() (changes []entry.MirrorChange) {
 		}
 		b := p.binding()
 		// The queues come after the records. Meanwhile the target's limits would delete their jobs.
-		b.AwaitsQueues = len(p.source.GetQueues()) > 0 && len(p.target.GetQueues()) == 0 && c.target.GetFormat() >= entry.Format6
+		b.AwaitsQueues = len(p.source.GetQueues()) > 0 && len(p.target.GetQueues()) == 0
 		last.Bindings = append(last.Bindings, b)
 		if p.state == New && storedStop(p.target) > 0 {
 			last.Consumers = append(last.Consumers, entry.CopiedConsumer{

@@ -26,7 +26,6 @@ type cluster struct {
 	connect *cli.Connect
 	leader  *leaderconn.Client
 	id      string   // "" before the first description
-	format  uint32   // as of the last description
 	nodes   []string // their addresses, as of the last description
 }
 
@@ -81,7 +80,6 @@ func (c *cluster) describeWith(ctx context.Context, req *nodev1.DescribeRequest)
 	slices.SortFunc(d.GetTopics(), func(a, b *nodev1.MirrorTopic) int { return strings.Compare(a.GetName(), b.GetName()) })
 	c.id = d.GetClusterId()
 	c.nodes = d.GetAddresses()
-	c.format = d.GetFormat()
 	return &d, nil
 }
 

@@ -3,7 +3,6 @@ package topicrestore
 import (
 	"bytes"
 	"context"
-	"errors"
 	"slices"
 	"strings"
 
@@ -18,15 +17,6 @@ type Continuation struct {
 	Next      uint64 `json:"next_offset"`
 }
 
-// checkFormat refuses a cluster that would give the offsets of lost records to new ones.
-func (j *job) checkFormat(d *description) error {
-	isNewName := j.name() != j.Topic && len(d.GetTopics()) == 0
-	if j.JumpTo != 0 && !isNewName && d.GetFormat() < entry.Format6 {
-		return errors.New("nothing was changed: new records would reuse the offsets of lost ones, since gaps need format 6: run logd operator upgrade first")
-	}
-	return nil
-}
-
 // jumpOfImport returns where the private node continues. The erasure of a key appends a tombstone there, before the fence has
 // fixed the end of the present topic. That record needs an offset that was never given out too.
 func (j *job) jumpOfImport(h *export.Header) record.Offset {
@@ -38,12 +28,12 @@ func (j *job) jumpOfImport(h *export.Header) record.Offset {
 	return 0
 }
 
-// promotion returns the change that finishes the restore in a cluster of that format.
-func (j *job) promotion(format uint32) entry.MirrorChange {
+// promotion returns the change that finishes the restore.
+func (j *job) promotion() entry.MirrorChange {
 	s := &j.dir.state
 	c := entry.MirrorChange{Op: entry.Promote, Peer: s.Peer, Patterns: entry.Patterns{j.name()}}
 	// Under another name, it continues no topic whose offsets the cluster might not know.
-	if j.name() == j.Topic && format >= entry.Format6 {
+	if j.name() == j.Topic {
 		c.JumpTo = j.JumpTo
 		c.Restore.IsOwn = s.Origin.Cluster == s.Cluster
 	}

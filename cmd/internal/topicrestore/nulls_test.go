@@ -11,8 +11,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/logd-io/logd/internal/replica/export"
-	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
-	"github.com/logd-io/logd/internal/wire/protocol"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
@@ -46,11 +44,4 @@ func TestANullValueFromBeforeFormat5StaysAValue(t *testing.T) {
 	requireKept("orders")
 	s.mustRestore(s.backup(), Options{As: "again"})
 	requireKept("again")
-
-	c, err := dialCluster(s.ctx, s.connect())
-	require.NoError(t, err)
-	defer c.close()
-	d, err := c.describe(s.ctx, "again")
-	require.NoError(t, err)
-	require.ErrorContains(t, checkNulls(d, &description{&nodev1.Description{Format: protocol.Oldest}}), "run logd operator upgrade first")
 }

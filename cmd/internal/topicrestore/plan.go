@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/internal/replica/offline"
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/wire/apiconf"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/internal/wire/record"
@@ -81,9 +80,6 @@ func (j *job) makePlan(ctx context.Context) (*Plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := checkNulls(imported, d); err != nil {
-		return nil, err
-	}
 	if err := j.noteReturns(ctx, p, imported, d); err != nil {
 		return nil, err
 	}
@@ -119,20 +115,6 @@ func (j *job) noteLastErasure(ctx context.Context, p *Plan) error {
 	}
 	return fmt.Errorf("%w: %s, and the source is from %s. List the erasures since then in a file for -erasures, which may be empty",
 		errUnlistedErasures, finding, p.SourceTime.Format(offline.PointTimeLayout))
-}
-
-// checkNulls refuses a topic whose null values or gaps the cluster cannot store. The copy would stop for them too, but
-// only after the restore has deleted the present topic.
-func checkNulls(imported, target *description) error {
-	for _, t := range imported.GetTopics() {
-		if t.GetGaps() != nil && target.GetFormat() < entry.Format6 {
-			return fmt.Errorf("nothing was changed: topic %q has a gap, which needs format 6: run logd operator upgrade first", t.GetName())
-		}
-		if t.GetCompaction().GetKeptNullsEnd() > 0 && target.GetFormat() < entry.Format6 {
-			return fmt.Errorf("nothing was changed: topic %q has null values from before format 5, which need format 6: run logd operator upgrade first", t.GetName())
-		}
-	}
-	return nil
 }
 
 func (j *job) noteReturns(ctx context.Context, p *Plan, imported, present *description) error {

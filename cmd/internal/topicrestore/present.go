@@ -98,9 +98,6 @@ func (j *job) obstacleOf(ctx context.Context, t *nodev1.MirrorTopic) (string, er
 
 // checkPresent returns the topics that stand in the way, or the reason why the restore must not begin.
 func (j *job) checkPresent(ctx context.Context, d *description) ([]*presentTopic, error) {
-	if err := j.checkFormat(d); err != nil {
-		return nil, err
-	}
 	name := j.name()
 	switch l := d.holder(name); {
 	case l == nil:

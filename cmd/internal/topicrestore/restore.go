@@ -229,7 +229,7 @@ func (j *job) resume(ctx context.Context) (*Result, error) {
 
 func (j *job) promote(ctx context.Context) error {
 	j.step(Promoting)
-	return j.cluster.end(ctx, j.promotion(j.cluster.format))
+	return j.cluster.end(ctx, j.promotion())
 }
 
 func (j *job) finish(ctx context.Context, wasFinished bool) (*Result, error) {

@@ -88,7 +88,7 @@ func (p Pager) Read(ctx context.Context, leader nodev1.MirrorClient, req *nodev1
 	}
 	head := &nodev1.ReadRequest{
 		ClusterId: req.GetClusterId(), Position: req.GetPosition(), NextTopicId: req.GetNextTopicId(), Patterns: req.GetPatterns(),
-		WithJobs: true, Format: protocol.Current,
+		Format: protocol.Current,
 	}
 	w := pages.NewWriter(head, p.PageBytes, stream.Send)
 	for id, offset := range req.GetOffsets() {

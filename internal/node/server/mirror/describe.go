@@ -69,14 +69,13 @@ func (s *Service) Describe(ctx context.Context, req *nodev1.DescribeRequest, res
 		return err
 	}
 	consumers := newConsumerWriter(w, req, &state)
-	format := req.GetFormat()
 	req, err = state.joinRequest(req, rest, consumers)
 	if err != nil {
 		return err
 	}
 	s.Catalog.Records.LearnFloors(ctx, pack.MaxWait, state.Topics...)
 	for _, t := range state.Topics {
-		if err := cmp.Or(permitMatch(call.CallerOf(ctx), t.Name), s.checkKeptNulls(&t, format), checkFollowsErasures(&t, format), w.Err(), ctx.Err()); err != nil {
+		if err := cmp.Or(permitMatch(call.CallerOf(ctx), t.Name), w.Err(), ctx.Err()); err != nil {
 			return err
 		}
 		described, err := s.describeTopic(t, req, state.Links)
@@ -190,7 +189,6 @@ func (s *Service) describeTopic(t catalog.Topic, req *nodev1.DescribeRequest, li
 	if t.HasKeys() {
 		k := s.keysOf(&t)
 		d.Compaction = &nodev1.MirrorCompaction{Clean: uint64(k.Clean), Horizon: uint64(k.Horizon), Through: uint64(k.Through)}
-		d.Compaction.DoubtfulBefore = uint64(doubtful)
 		now := s.Catalog.KeysOf(t.ID) // after k, so that no clean offset comes without the MinHorizon that it needs
 		d.Compaction.NullsEnd = uint64(now.Nulls.End)
 		d.Compaction.KeptNullsEnd = uint64(now.Nulls.Kept.To)

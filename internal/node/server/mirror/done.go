@@ -24,7 +24,6 @@ type doneReader struct {
 	last        pack.Batch                 // a group sends its done once
 	generations map[record.Consumer]uint64 // the ids of the announced generations
 	cursors     sentCursors
-	format      uint32 // of the mirror
 }
 
 // describe completes b from its stored form.
@@ -73,9 +72,6 @@ func (d *doneReader) describe(ctx context.Context, b *nodev1.MirrorBatch, stored
 	}
 	d.last = pack.Batch{Index: stored.Index, Done: stored.Done}
 	b.Done = entry.EncodeDone(&done)
-	if d.format < entry.Format6 {
-		b.Done, b.InputTopicId = entry.DoneForFormat5(b.GetDone(), b.GetInputTopicId())
-	}
 	return nil
 }
 

@@ -10,7 +10,6 @@ import (
 
 	"github.com/logd-io/logd/internal/node/server/call"
 	"github.com/logd-io/logd/internal/replica"
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/replica/state/manifest"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
@@ -38,14 +37,6 @@ func (s *Service) describeErased(t *catalog.Topic, d *nodev1.MirrorTopic) {
 		d.Origin.Erased = t.FollowedErasure()
 	}
 	s.oversized.describe(t, d)
-}
-
-// checkFollowsErasures refuses a mirror of protocol 5 for a topic with erasures. Its copy would keep the records, and look complete.
-func checkFollowsErasures(t *catalog.Topic, format uint32) error {
-	if format >= entry.Format6 || t.Erasures.Last == 0 {
-		return nil
-	}
-	return apierr.Failed{Why: fmt.Sprintf("topic %q has erasures, which this mirror would not repeat: use a logd of the nodes' version", t.Name)}
 }
 
 // describeHistory adds the first erasures that follow the given ones.

@@ -43,19 +43,6 @@ func (r *mirrorStream) checkCompaction(resp *nodev1.ReadResponse, t *catalog.Top
 	return nil
 }
 
-// checkKeptNulls refuses a mirror of protocol 5 or a target in format 5, if the copy of t would delete keys, or lack a gap.
-func (s *Service) checkKeptNulls(t *catalog.Topic, format uint32) error {
-	if format < entry.Format6 && t.Gaps() != nil {
-		return apierr.Failed{Why: fmt.Sprintf("topic %q has a gap from a restore or a failover, which the copy would lack: "+
-			"use a logd of the nodes' version, and run logd operator upgrade in the target", t.Name)}
-	}
-	if format >= entry.Format6 || s.Catalog.KeysOf(t.ID).Nulls.Kept.To == 0 {
-		return nil
-	}
-	return apierr.Failed{Why: fmt.Sprintf("topic %q has null values from before format 5, which the copy would take for deletions: "+
-		"use a logd of the nodes' version, and run logd operator upgrade in the target", t.Name)}
-}
-
 // checkClean refuses a batch that was read for another copy of its topic. A second mirror may have begun the copy later.
 func (s *Service) checkClean(b *nodev1.MirrorBatch, clean uint64) error {
 	t, _ := s.Catalog.Find(b.GetTopic()) // the state machine refuses a missing topic

@@ -185,9 +185,8 @@ func (s *Service) change(ctx context.Context, c *entry.MirrorChange) (*nodev1.Mi
 	return &nodev1.MirrorChangeResponse{Refusal: v.String()}, nil
 }
 
-// checkMirror refuses a mirror that cannot store the given format in its target. Its copies would lack settings, jobs or
-// tombstones, and would look complete.
-func checkMirror(format uint32) error { return protocol.Check("this mirror, or its target,", format) }
+// checkMirror refuses a mirror whose protocol is too old. Its copies would miss erasures and gaps, and would look complete.
+func checkMirror(number uint32) error { return protocol.Check("this mirror", number) }
 
 // checkCluster refuses a request that is meant for another cluster.
 func (s *Service) checkCluster(wantID string) error {

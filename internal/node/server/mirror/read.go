@@ -34,7 +34,6 @@ type mirrorStream struct {
 	s        *Service
 	by       call.Caller
 	patterns entry.Patterns
-	format   uint32          // the newest that the mirror and its target can store
 	position record.Position // where the scanner begins
 	scanner  *catalog.Scanner
 	wanted   map[uint64]*wantedTopic // by id; nil: a new topic that matches no pattern
@@ -61,10 +60,10 @@ func (s *Service) Read(req *nodev1.ReadRequest, rest pages.Source[nodev1.ReadReq
 	r := &mirrorStream{
 		s: s, by: call.CallerOf(stream.Context()), patterns: req.GetPatterns(),
 		position: record.Position(req.GetPosition()), wanted: map[uint64]*wantedTopic{}, nextID: req.GetNextTopicId(),
-		fills: map[uint64]*manifest.Rule{}, format: req.GetFormat(),
+		fills: map[uint64]*manifest.Rule{},
 	}
 	r.awaited.byName = map[record.Transaction]*awaitedOutcome{}
-	r.dones = &doneReader{catalog: s.Catalog, by: r.by, patterns: r.patterns, generations: map[record.Consumer]uint64{}, format: r.format}
+	r.dones = &doneReader{catalog: s.Catalog, by: r.by, patterns: r.patterns, generations: map[record.Consumer]uint64{}}
 	if err := cmp.Or(checkMirror(req.GetFormat()), r.patterns.Check(), s.checkCluster(req.GetClusterId())); err != nil {
 		return err
 	}
@@ -112,7 +111,7 @@ func (r *mirrorStream) open(page *nodev1.ReadRequest) error {
 		if err != nil {
 			return err
 		}
-		if err := cmp.Or(permitMatch(r.by, t.Name), r.s.checkKeptNulls(&t, r.format)); err != nil {
+		if err := permitMatch(r.by, t.Name); err != nil {
 			return err
 		}
 		w := &wantedTopic{name: t.Name, next: record.Offset(asked), gaps: page.GetGaps()[id]}
@@ -165,7 +164,6 @@ func (r *mirrorStream) discover(id uint64) error {
 		return err
 	case r.patterns.Match(t.Name):
 		r.wanted[id] = &wantedTopic{name: t.Name, hasKeys: t.HasKeys(), announce: settingsOf(&t)}
-		return r.s.checkKeptNulls(&t, r.format)
 	default:
 		r.wanted[id] = nil
 	}
