@@ -154,6 +154,9 @@ func rebuild(env cli.Env, o *inspect.Node, plan *recovery.Plan, yes, dryRun bool
 		result.Warnings = recovery.Warnings(plan.Salvage, plan.KeptDir)
 		result.RetentionCommands = recovery.RetentionCommands(plan.Salvage)
 	}
+	if plan.IsMigration {
+		warnf(env)("%s", offline.MigrationWarning)
+	}
 	if dryRun {
 		return format.Answer(env.Stdout, result, "")
 	}

@@ -166,6 +166,9 @@ func restore(ctx context.Context, env cli.Env, r offline.Restore, access *bucket
 			fmt.Fprintf(env.Stderr, "The bucket lacks %s.\n", l)
 		}
 	}
+	if out.IsMigrated {
+		warnf(env)("%s", offline.MigrationWarning)
+	}
 	switch {
 	case errors.As(err, new(bucket.TransientError)):
 		return fmt.Errorf("%w. Run the command again to resume", err)

@@ -23,7 +23,7 @@ func statusCommand() cli.Command {
 certificate of role admin.
 
 The column POLICY has a digest of each node's acl. The command warns if they differ. It also
-lists the rules that calls at this node will need under consumer_names = "enforce", or in format 6.`,
+lists the rules that calls at this node will need under consumer_names = "enforce".`,
 		Examples: "status\nstatus -format json",
 		Setup: func(fs *flag.FlagSet, env cli.Env) cli.Action {
 			admin := adminFlags(fs, env)

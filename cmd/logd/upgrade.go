@@ -36,12 +36,14 @@ older versions can no longer read the data. Clients keep working. First upgrade 
 mirrors and backup programs. The switch deletes nothing, and a new cluster needs none.
 docs/ops/upgrade.md has the steps.
 
-The command first names the queues, topics and consumers for which the new format has other
-rules, each with the step to take.
+The command first names the queues, topics and lines of the policy for which the new format
+has other rules, each with the step to take.
 
 Every node must be running a version that reads the format, whichever of them leads. Otherwise
 the command names the nodes that are old or do not respond, changes nothing, and exits with 1.
-It also changes nothing in a cluster whose format is older than 5, but shows that format.
+
+Data from before format 6 is migrated when a majority of its nodes starts with this version. If
+that changes rules which the cluster uses, the nodes serve no clients until this command confirms it.
 
 Give the address of any node and a certificate of role admin, or -data-dir.`,
 		Examples: "operator upgrade -address node1:8400 -dry-run\noperator upgrade -data-dir data",

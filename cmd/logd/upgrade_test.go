@@ -23,28 +23,28 @@ func TestUpgradeFindsADevCluster(t *testing.T) {
 	require.NoError(t, err)
 	defer func() { require.NoError(t, c.Close()) }()
 	waitClusterReady(t, c)
-	require.Equal(t, result{0, "==> The cluster already has format 6\n", ""}, logd(t, "", "operator", "upgrade", "-data-dir", opt.Dir))
+	require.Equal(t, result{0, "==> The cluster already has format 7\n", ""}, logd(t, "", "operator", "upgrade", "-data-dir", opt.Dir))
 	require.Contains(t, logd(t, "", "operator", "upgrade", "-address", c.Proxy()).stderr, "upgrade -data-dir")
-	require.Regexp(t, `Format\W+6\n`, logd(t, "", "status", "-admin", c.Nodes()[0].Agent().AdminAddr()).stdout)
+	require.Regexp(t, `Format\W+7\n`, logd(t, "", "status", "-admin", c.Nodes()[0].Agent().AdminAddr()).stdout)
 }
 
 // serveLeader serves the only node of a cluster in that format, and returns the command line that switches it.
 func serveLeader(t *testing.T, leader nodev1.NodeServer, view *nodev1.ClusterView, format uint32) []string {
 	const id = "n1.00000001"
 	addr := serve(t, func(s *grpc.Server) { nodev1.RegisterNodeServer(s, leader) })
-	proto.Merge(view, &nodev1.ClusterView{NodeId: id, LeaderId: id, Ready: true, Format: format, Peers: []*nodev1.Peer{{Id: id, RpcAddr: addr, Voter: true}}})
+	proto.Merge(view, &nodev1.ClusterView{NodeId: id, LeaderId: id, Ready: true, Format: format, Protocol: protocol.Oldest, Peers: []*nodev1.Peer{{Id: id, RpcAddr: addr, Voter: true}}})
 	return []string{"operator", "upgrade", "-address", addr}
 }
 
 func TestUpgradeSwitchesOnlyWhenConfirmed(t *testing.T) {
 	leader := newChangingLeader(slices.Repeat([]uint32{protocol.Current}, 6))
 	command := serveLeader(t, leader, leader.view, protocol.Oldest)
-	require.Equal(t, "==> The cluster can switch from format 5 to format 6; nothing was changed\n", logd(t, "", append(command, "-dry-run")...).stdout)
-	require.JSONEq(t, `{"previous_format": 5, "format": 6, "dry_run": true}`, logd(t, "", append(command, "-dry-run", "-format", "json")...).stdout)
+	require.Equal(t, "==> The cluster can switch from format 6 to format 7; nothing was changed\n", logd(t, "", append(command, "-dry-run")...).stdout)
+	require.JSONEq(t, `{"previous_format": 6, "format": 7, "dry_run": true}`, logd(t, "", append(command, "-dry-run", "-format", "json")...).stdout)
 	require.Equal(t, 1, logd(t, "no\n", command...).code)
 	require.False(t, leader.hasSwitched.Load())
 
-	require.Contains(t, logd(t, "upgrade\n", command...).stdout, "switched permanently to format 6")
+	require.Contains(t, logd(t, "upgrade\n", command...).stdout, "switched permanently to format 7")
 	require.True(t, leader.hasSwitched.Load())
 }
 
@@ -60,12 +60,12 @@ func TestUpgradeNamesWhatTheSwitchAffects(t *testing.T) {
 	require.Contains(t, logd(t, "", append(command, "-yes")...).stdout, list)
 }
 
-// The switch to format 5 deletes keys, so it is left to the release that warns of that.
-func TestUpgradeShowsAClusterThatIsTooOldAndLeavesItAlone(t *testing.T) {
-	leader := newChangingLeader([]uint32{5, 5, 5})
-	got := logd(t, "", append(serveLeader(t, leader, leader.view, 4), "-yes")...)
+// The usual advice, to upgrade the leader, would leave no node that serves the cluster.
+func TestUpgradeLeavesAnOlderFormatToTheLastRelease(t *testing.T) {
+	leader := newChangingLeader([]uint32{protocol.Oldest})
+	got := logd(t, "", append(serveLeader(t, leader, leader.view, protocol.Oldest-1), "-yes")...)
 	require.Equal(t, 1, got.code)
-	require.Contains(t, got.stderr, protocol.TooOld("node n1.00000001").Error()+"; the cluster has format 4")
+	require.Contains(t, got.stderr, "the cluster has format 5, and a rolling upgrade begins in format 6")
 	require.False(t, leader.hasSwitched.Load())
 }
 
@@ -90,7 +90,7 @@ func (l *changingLeader) Upgrade(_ context.Context, req *nodev1.UpgradeRequest) 
 	if !req.GetDryRun() {
 		l.hasSwitched.Store(true)
 	}
-	return &nodev1.UpgradeResponse{PreviousFormat: protocol.Oldest, Format: <-l.formats, Effects: l.effects}, nil
+	return &nodev1.UpgradeResponse{PreviousFormat: l.view.GetFormat(), Format: <-l.formats, Effects: l.effects}, nil
 }
 
 func TestUpgradeSwitchesOnlyToThePlannedFormat(t *testing.T) {

@@ -80,6 +80,9 @@ type Config struct {
 	FirstFormat int
 	// FormatOf asks the node with that id for its Format. Nil: all nodes have this version.
 	FormatOf func(ctx context.Context, id string) (uint32, error)
+	// PolicyChanges returns a sentence for each rule of the acl whose meaning changes when a format below OldestFormat is
+	// migrated. With any, the migration waits for Upgrade. It may be nil.
+	PolicyChanges func() []string
 	// Witnesses returns nodes that may belong to the cluster, according to a source other than this node's log. A
 	// starting node asks them, as well as its peers, whether its data is outdated. Nil: there are none.
 	Witnesses func() []string

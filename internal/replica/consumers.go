@@ -33,8 +33,7 @@ func (r dispatchRaft) Change(ctx context.Context, c entry.ConsumerChange) (machi
 		return 0, err
 	}
 	c.Time = r.stamp()
-	c.IsByReader = c.IsByReader && r.topics.Format() >= entry.Format6 // no queue yields before
-	if c.Queue {                                                      // a new queue has a dead_age too
+	if c.Queue { // a new queue has a dead_age too
 		return r.settings.Change(ctx, e, entry.ChangeConsumer(c), c.String())
 	}
 	return e.Propose(ctx, entry.ChangeConsumer(c), c.String())

@@ -45,6 +45,8 @@ type engine struct {
 
 	detector  *divergence.Detector
 	migration atomic.Pointer[string] // why the switch of an old format waits; see View.Migration
+	// migratingTerm is the term in which this node, as the leader, has applied its whole log and found an old format.
+	migratingTerm atomic.Uint64
 
 	followers *followers.Table // the followers' responses to this node while it leads
 	outbox    remarksOutbox    // this node's remarks for its leader

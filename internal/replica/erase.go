@@ -33,12 +33,6 @@ func (r *Replica) Erase(ctx context.Context, topic string, erase manifest.Erase)
 	if err != nil {
 		return 0, err
 	}
-	if erase.Followed != 0 || erase.Keys != nil {
-		if err := e.requireFormat(ctx, entry.Format6, entry.Control{Erase: &erase}); err != nil {
-			return 0, err
-		}
-	}
-	erase.IsAll = erase.IsAll && r.topics.Format() >= entry.Format6 // it is only for the history
 	if len(erase.Ranges) > 0 || erase.Keys != nil || erase.Searched != "" {
 		erase.Time = r.stamp()
 	}

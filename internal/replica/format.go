@@ -28,18 +28,30 @@ const (
 )
 
 // Upgrade permanently switches the cluster to Format, unless that has already happened. It works only on the leader,
-// also on a low disk. Unless every member reports that it reads the format, the error is a *FormatError (I29).
+// also on a low disk. Unless every member reports that it reads the format, the error is a *FormatError (I29). For a format below
+// OldestFormat, Upgrade confirms the migration, and needs only what that needs (I38).
 func (r *Replica) Upgrade(ctx context.Context) error {
-	return r.raiseFormat(ctx, func(e *engine) error { return e.switchTo(ctx, e.term(), r.checkUpgrade) })
+	return r.raiseFormat(ctx, func(e *engine, term uint64, check memberCheck) error { return e.switchTo(ctx, term, check) })
 }
 
-// CheckUpgrade returns the *FormatError that Upgrade would return now, and changes nothing.
-func (r *Replica) CheckUpgrade(ctx context.Context) error {
-	return r.raiseFormat(ctx, func(e *engine) error { return r.checkUpgrade(ctx, e.peers()) })
+// CheckUpgrade returns the error that Upgrade would return now, or a sentence for each thing whose rules it would change.
+// It changes nothing.
+func (r *Replica) CheckUpgrade(ctx context.Context) (effects []string, err error) {
+	err = r.raiseFormat(ctx, func(e *engine, _ uint64, check memberCheck) error {
+		if err := check(ctx, e.peers()); err != nil {
+			return err
+		}
+		effects = e.effectsOfSwitch()
+		return nil
+	})
+	return effects, err
 }
 
-// raiseFormat calls attempt if the cluster's format is lower than Format.
-func (r *Replica) raiseFormat(ctx context.Context, attempt func(*engine) error) error {
+// memberCheck returns why the members keep their cluster from switching its format.
+type memberCheck func(ctx context.Context, members []Peer) error
+
+// raiseFormat calls attempt if the cluster's format is lower than Format, and this node has applied an entry as the leader of a term.
+func (r *Replica) raiseFormat(ctx context.Context, attempt func(e *engine, term uint64, check memberCheck) error) error {
 	if r.topics.Format() >= Format {
 		return nil
 	}
@@ -47,19 +59,38 @@ func (r *Replica) raiseFormat(ctx context.Context, attempt func(*engine) error) 
 	if e == nil {
 		return &NotLeaderError{}
 	}
-	// A new leader may not yet have applied its predecessor's switch.
-	if _, err := r.ReadIndex(ctx); err != nil || r.topics.Format() >= Format {
-		return err
+	term, check := e.migratingTerm.Load(), memberCheck(e.checkMigrants)
+	switch {
+	case r.isMigrated():
+		// A new leader may not yet have applied its predecessor's switch.
+		if _, err := r.ReadIndex(ctx); err != nil || r.topics.Format() >= Format {
+			return err
+		}
+		term, check = e.term(), r.checkUpgrade
+	case !e.isLeaderIn(term): // ReadIndex would wait for the migration
+		return e.notLeader()
 	}
-	err := attempt(e)
+	err := attempt(e, term, check)
 	if errors.Is(err, apierr.OutcomeUnknown{}) {
 		return e.notLeader() // asking the next leader does no harm
 	}
 	return err
 }
 
+// effectsOfSwitch returns a sentence for each thing that has other rules in Format, with the step to take.
+func (e *engine) effectsOfSwitch() []string {
+	m := e.fsm.LockMachine()
+	effects := m.EffectsOfSwitch(e.retention.Limits() != Retain{})
+	isNew := !m.HasTopics() && m.Next == 0 // see foundingLog
+	e.fsm.UnlockMachine()
+	if e.cfg.PolicyChanges == nil || isNew || e.isMigrated() {
+		return effects
+	}
+	return append(e.cfg.PolicyChanges(), effects...)
+}
+
 // switchTo commits the switch to Format, if check accepts the members and this node still leads in the term.
-func (e *engine) switchTo(ctx context.Context, term uint64, check func(context.Context, []Peer) error) error {
+func (e *engine) switchTo(ctx context.Context, term uint64, check memberCheck) error {
 	previous := e.topics.Format()
 	var proposed raft.ApplyFuture
 	for proposed == nil {
@@ -86,6 +117,10 @@ func (e *engine) switchTo(ctx context.Context, term uint64, check func(context.C
 	}
 	e.logger.Info("the cluster has switched its format: older versions cannot read its data from here on",
 		"node", e.cfg.ID, "format", Format, "previous", previous)
+	if previous < e.topics.MinFormat {
+		e.logger.Warn("the migration has put new permissions and defaults in force; the changelog lists them for each release, under Before you upgrade",
+			"node", e.cfg.ID, "previous", previous)
+	}
 	return nil
 }
 

@@ -173,9 +173,9 @@ func TestACopyRevivesNoKey(t *testing.T) {
 }
 
 // I29.
-func TestKeptNullValuesNeedATargetInFormat6(t *testing.T) {
+func TestAnEntryOfANewerFormatWaitsForTheSwitch(t *testing.T) {
 	t.Parallel()
-	withSizes(t, 3, beforeTheSwitch(func(*replica.Config) {}), func(t *testing.T, sized sizedCluster) {
+	withSizes(t, 3, func(c *replica.Config) { c.FirstFormat = entry.Format5 }, func(t *testing.T, sized sizedCluster) {
 		c := compactedCluster{sized}
 		c.changeMirror(entry.MirrorChange{Op: entry.Follow, Patterns: []string{"users"}})
 		_, err := c.leader().r.ChangeMirror(t.Context(), keepingBinding(1))

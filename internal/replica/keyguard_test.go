@@ -14,7 +14,6 @@ import (
 	"github.com/logd-io/logd/internal/replica/state/jobs"
 	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/wire/record"
-	"github.com/logd-io/logd/pkg/apierr"
 )
 
 // keyedJobs is the queue "q" of the topic "docs", which has keys.
@@ -240,86 +239,21 @@ func (c keyedJobs) kill() {
 	require.NoError(c.t, err)
 }
 
-// redriveOf returns the batch with which a client of v0.5.0 sends back the letter at an offset, whose key is "a".
-func (c keyedJobs) redriveOf(letter record.Offset) replica.Batch {
-	return c.copyOf(letter, string(record.AppendHeader([]byte(keyedRecord("a", "v1")), record.HeaderOnlyQueue, "docs/q")))
-}
-
-// copyOf returns a batch that appends a record to "docs", and moves the redrive cursor past a letter.
-func (c keyedJobs) copyOf(letter record.Offset, rec string) replica.Batch {
-	name := record.Consumer{Topic: "docs.dead", Name: record.RedriveCursor("q")}
-	cursor, err := c.leader().r.Consumers().Change(c.t.Context(), dispatch.Caller{}, name, dispatch.Change{Op: entry.Ensure})
-	require.NoError(c.t, err)
-	part := record.Part{Topic: "docs", Count: 1, Records: replica.Framed(rec)}
-	return groupWith(record.Mark{Consumer: name, Epoch: cursor.Epoch, Offset: letter + 1}, part)
-}
-
-func (c keyedJobs) changeQueue(change dispatch.Change) {
-	_, err := c.leader().r.Consumers().Change(c.t.Context(), dispatch.Caller{}, queueIn("docs"), change)
-	require.NoError(c.t, err)
-}
-
-// Q6
-func TestTheAppendOfALetterRedrivesItsJobInPlace(t *testing.T) {
-	t.Parallel()
-	for name, batch := range map[string]func(keyedJobs) replica.Batch{
-		"by a client of v0.5.0": func(c keyedJobs) replica.Batch { return c.redriveOf(0) },
-		"without a header":      func(c keyedJobs) replica.Batch { return c.copyOf(0, keyedRecord("a", "v1")) },
-	} {
-		t.Run(name, func(t *testing.T) {
-			withKeyedJobs(t, record.TopicConfig{}, func(t *testing.T, c keyedJobs) {
-				c.put("docs", "a", "v1")
-				c.kill()
-				require.Equal(t, []replica.PartResult{{Offset: 0}}, c.commit(batch(c)), "the redrive has appended")
-				require.Equal(t, jobs.Scheduled, c.stateOf("docs", 0))
-				requireAlreadyDone(t, c.commit(batch(c))[0].Err)
-				require.EqualValues(t, 1, c.topic("docs").Next)
-			})
-		})
-	}
-}
-
-func TestALetterWithoutADeadJobIsLeftOut(t *testing.T) {
-	t.Parallel()
-	for name, x := range map[string]struct {
-		change    func(keyedJobs)
-		hasReason bool
-	}{
-		"cancelled": {func(c keyedJobs) {
-			_, err := c.leader().r.Consumers().Cancel(c.t.Context(), queueIn("docs"), []record.Offset{0})
-			require.NoError(c.t, err)
-		}, false},
-		"forgotten":     {func(c keyedJobs) { c.changeQueue(dispatch.Change{Op: entry.Rewind, Offset: new(record.Offset(1))}) }, true},
-		"queue deleted": {func(c keyedJobs) { c.changeQueue(dispatch.Change{Op: entry.Remove}) }, true},
-		"of an earlier topic": {func(c keyedJobs) {
-			require.NoError(c.t, c.leader().r.DeleteTopic(c.t.Context(), "docs", 0))
-			c.create("docs", record.TopicConfig{Keys: record.KeysHistory})
-			c.ensureQueue("docs", "q", time.Hour)
-			c.put("docs", "a", "v1")
-			c.kill()
-		}, true},
-	} {
-		t.Run(name, func(t *testing.T) {
-			withKeyedJobs(t, record.TopicConfig{}, func(t *testing.T, c keyedJobs) {
-				c.put("docs", "a", "v1")
-				c.kill()
-				x.change(c)
-				var leftOut apierr.AlreadyDone
-				require.ErrorAs(t, c.commit(c.redriveOf(0))[0].Err, &leftOut)
-				require.Equal(t, x.hasReason, leftOut.Why != "")
-				require.EqualValues(t, 1, c.topic("docs").Next)
-			})
-		})
-	}
-}
-
-func TestAMendedLetterIsANewRecord(t *testing.T) {
+// Q6. A client of v0.5.0 redrives in this way.
+func TestTheTokenOfARedriveCursorAppendsNothing(t *testing.T) {
 	t.Parallel()
 	withKeyedJobs(t, record.TopicConfig{}, func(t *testing.T, c keyedJobs) {
 		c.put("docs", "a", "v1")
 		c.kill()
-		require.Equal(t, []replica.PartResult{{Offset: 1}}, c.commit(c.copyOf(0, keyedRecord("a", "mended"))))
-		require.Equal(t, jobs.Finished, c.stateOf("docs", 0))
+		name := record.Consumer{Topic: "docs.dead", Name: record.RedriveCursor("q")}
+		cursor, err := c.leader().r.Consumers().Change(t.Context(), dispatch.Caller{}, name, dispatch.Change{Op: entry.Ensure})
+		require.NoError(t, err)
+		letter := record.Part{Topic: "docs", Count: 1, Records: replica.Framed(keyedRecord("a", "v1"))}
+		refusal := c.commit(groupWith(record.Mark{Consumer: name, Epoch: cursor.Epoch, Offset: 1}, letter))[0].Err
+		require.ErrorAs(t, refusal, new(*record.InvalidError))
+		require.ErrorContains(t, refusal, "logd queue redrive")
+		require.EqualValues(t, 1, c.topic("docs").Next)
+		require.Equal(t, jobs.Dead, c.stateOf("docs", 0))
 	})
 }
 

@@ -10,7 +10,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/logd-io/logd/internal/replica/consensus/future"
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/identity"
 	"github.com/logd-io/logd/pkg/apierr"
 )
@@ -33,8 +32,7 @@ func (r *Replica) Peers() []Peer {
 
 // AddNonvoter adds a node to the configuration: it gets the log and has no vote. A node that is already a
 // member keeps its role. A name that has another id in the configuration is refused with apierr.Invalid,
-// and so is a node that could not read the cluster's format, unless it gets protocol.TooOld. A read replica
-// needs format 6.
+// and so is a node that could not read the cluster's format, unless it gets protocol.TooOld.
 func (r *Replica) AddNonvoter(ctx context.Context, id string) error {
 	return r.changeConfiguration(ctx, "add non-voter", id, func(e *engine) (raft.Future, error) {
 		peers := e.peers()
@@ -44,23 +42,12 @@ func (r *Replica) AddNonvoter(ctx context.Context, id string) error {
 		if err := checkNameIsFree(peers, id); err != nil {
 			return nil, err
 		}
-		// Until the switch, a node of the previous release may lead. It would take the replica's id for a malformed one.
-		if identity.IsReadReplica(id) {
-			if err := e.requireFormat(ctx, entry.Format6, addingReplica(id)); err != nil {
-				return nil, err
-			}
-		}
 		if err := e.checkJoiner(ctx, id); err != nil {
 			return nil, err
 		}
 		return e.raft.AddNonvoter(raft.ServerID(id), raft.ServerAddress(id), 0, timeLeft(ctx)), nil
 	})
 }
-
-// addingReplica names the addition of the read replica with that id, for a person.
-type addingReplica string
-
-func (id addingReplica) String() string { return "add the read replica " + string(id) }
 
 // checkMayVote refuses the id of a read replica (I42).
 func checkMayVote(id string) error {

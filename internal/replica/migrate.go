@@ -10,14 +10,20 @@ import (
 
 	"github.com/logd-io/logd/internal/base/wait"
 	"github.com/logd-io/logd/internal/replica/consensus/election"
+	"github.com/logd-io/logd/pkg/apierr"
 )
 
 // Data of a format below OldestFormat is replayed, but never served. The first leader switches it with one entry (I38).
 // That entry leads straight to Format, since the switch to format 5 would delete the keys whose newest value is null.
+// The switch also changes permissions and defaults. If that can affect the cluster, the leader waits for an operator's Upgrade.
 // No node may convert its own log at its start: the nodes' tails differ, and only Raft decides which of them counts.
 
-// migrationPeriod is the pause between two checks of the members while the switch is pending.
-const migrationPeriod = time.Second
+const (
+	// migrationPeriod is the pause between two checks while the switch is pending.
+	migrationPeriod = time.Second
+	// maxShownEffects is how many effects a node names as its reason for not being ready.
+	maxShownEffects = 5
+)
 
 // isMigrated reports whether this node has applied the switch to a format that it serves. It is also false while a node
 // without a checkpoint replays its first entries.
@@ -40,6 +46,7 @@ func (e *engine) migrate(ctx context.Context, term uint64) bool {
 		if !e.isLeaderIn(term) {
 			return false
 		}
+		e.migratingTerm.Store(term)
 		err := e.switchTo(ctx, term, e.checkMigration)
 		if err == nil {
 			break
@@ -71,16 +78,20 @@ func (e *engine) yieldTo(ctx context.Context, members []string, term uint64) {
 func (e *engine) explainMigration() {
 	ctx := e.trans.Context()
 	for wait.Sleep(ctx, migrationPeriod) == nil && !e.isMigrated() {
-		// A node that has not caught up may just lack the entry of the switch.
-		if e.ready.Load() && !e.isLeaderIn(e.term()) {
+		// A node that has not caught up may just lack the entry of the switch. It cannot wait until it is ready, since a
+		// leader that waits too responds to no ReadIndex.
+		if (e.ready.Load() || e.hasAppliedFirstCommit()) && !e.isLeaderIn(e.term()) {
 			_ = e.checkMigration(ctx, e.peers()) // it reports its result
 		}
 	}
 }
 
-// checkMigration returns why the cluster must not switch yet, and shows that in the log and the View.
+// checkMigration returns why the cluster must not switch by itself, and shows that in the log and the View.
 func (e *engine) checkMigration(ctx context.Context, members []Peer) error {
-	err := judgeMigration(e.topics.Format(), votersOf(members), e.askFormats(ctx, members, Format))
+	err := e.checkMigrants(ctx, members)
+	if err == nil {
+		err = e.checkEffects()
+	}
 	why := ""
 	if err != nil && ctx.Err() == nil {
 		why = err.Error()
@@ -93,7 +104,23 @@ func (e *engine) checkMigration(ctx context.Context, members []Peer) error {
 	return err
 }
 
-func judgeMigration(format int, voters []string, members FormatError) error {
+// checkEffects returns an error that names the effects of the migration, if it has any. A passive node has no clients of its own.
+func (e *engine) checkEffects() error {
+	effects := e.effectsOfSwitch()
+	if len(effects) == 0 || e.cfg.IsPassive {
+		return nil
+	}
+	if more := len(effects) - maxShownEffects; more > 0 {
+		effects = append(effects[:maxShownEffects], fmt.Sprintf("logd operator upgrade -dry-run names %d more", more))
+	}
+	return fmt.Errorf("the data has format %d, and its switch to format %d changes rules that this cluster uses; nothing was changed. %s. "+
+		"To confirm the switch, run logd operator upgrade. To take those steps first, start the previous release again",
+		e.topics.Format(), Format, strings.Join(effects, ". "))
+}
+
+// checkMigrants returns an *olderMembersError if a member serves the old format, or a majority might.
+func (s *shared) checkMigrants(ctx context.Context, peers []Peer) error {
+	format, voters, members := s.topics.Format(), votersOf(peers), s.askFormats(ctx, peers, Format)
 	if len(members.Old) > 0 {
 		return &olderMembersError{format: format, ids: members.Old}
 	}
@@ -119,6 +146,9 @@ func (e *olderMembersError) Error() string {
 			e.format, Format, strings.Join(e.ids, ", "))
 	}
 	return fmt.Sprintf("the cluster has format %d, which this release does not serve, and an older release runs on %s; nothing was changed. "+
-		"Either stop all nodes and start them with this release, or, without downtime, first upgrade all nodes to v0.5.0 and run its logd operator upgrade",
-		e.format, strings.Join(e.ids, ", "))
+		"Either stop all nodes and start them with this release, or, without downtime, roll the new nodes back, and first reach format %d "+
+		"with v0.6.0 and its logd operator upgrade", e.format, strings.Join(e.ids, ", "), OldestFormat)
 }
+
+// Unwrap gives the caller of Upgrade an error with a reason.
+func (e *olderMembersError) Unwrap() error { return apierr.Precondition{Why: e.Error()} }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -35,7 +36,7 @@ type oldCluster struct {
 
 // withOldCluster runs test in virtual time, for each old format.
 func withOldCluster(t *testing.T, test func(*testing.T, *oldCluster)) {
-	for _, format := range []int{entry.FormatLog, entry.FormatTopics, entry.FormatTables, entry.FormatExtended} {
+	for _, format := range []int{entry.FormatLog, entry.FormatTopics, entry.FormatTables, entry.FormatExtended, entry.Format5} {
 		t.Run(fmt.Sprint("format ", format), func(t *testing.T) {
 			testutil.Bubble(t, func(t *testing.T) {
 				o := &oldCluster{format: format, written: written{record.DefaultTopic: numbered(0, 10)}}
@@ -49,6 +50,9 @@ func withOldCluster(t *testing.T, test func(*testing.T, *oldCluster)) {
 					c.create("users", record.TopicConfig{Keys: record.KeysNewest})
 					c.write("ann", "ann=", "bob=", "-bob")
 					o.users = histories{"ann": {1}, "bob": nil}
+					if format == entry.Format5 {
+						o.users["ann"] = nil // its null value is a tombstone
+					}
 				}
 				o.awaitEqual()
 				require.NoError(t, o.leader().r.Checkpoint()) // one node restores an old checkpoint, and two replay the log
@@ -149,7 +153,7 @@ func TestANewNodeAmongOlderMembersChangesNothing(t *testing.T) {
 		for _, n := range newer {
 			o.upgrade(n)
 			time.Sleep(10 * time.Second)
-			o.requireNotServing(n, older.id+".*stop all nodes.*v0.5.0")
+			o.requireNotServing(n, older.id+".*stop all nodes.*v0.6.0")
 
 			term := n.r.View().Term
 			require.NoError(t, o.leader().r.Transfer(t.Context(), n.id))
@@ -169,11 +173,32 @@ func TestANewNodeServesOnceAnOlderLeaderHasSwitched(t *testing.T) {
 	withOldCluster(t, func(t *testing.T, o *oldCluster) {
 		o.upgrade(o.followers()[0])
 		time.Sleep(10 * time.Second)
-		require.NoError(t, o.leader().r.SwitchTo(entry.Format5))
-		if o.users != nil {
-			o.users["ann"] = nil // the operator has confirmed that
-		}
+		require.NoError(t, o.leader().r.SwitchTo(replica.OldestFormat))
 		o.awaitEqual()
+		o.requireMigrated()
+	})
+}
+
+// I38.
+func TestAMigrationThatChangesRulesWaitsForAnOperator(t *testing.T) {
+	t.Parallel()
+	withOldCluster(t, func(t *testing.T, o *oldCluster) {
+		o.adjust = func(cfg *replica.Config) {
+			cfg.PolicyChanges = func() []string { return strings.Fields("A B C D E F G") }
+		}
+		o.upgrade(o.up()...)
+		time.Sleep(10 * time.Second)
+		leader := o.node(o.up()[0].r.View().LeaderID)
+		effects, err := leader.r.CheckUpgrade(t.Context())
+		require.NoError(t, err)
+		require.Len(t, effects, 7)
+		require.ErrorAs(t, o.others(leader)[0].r.Upgrade(t.Context()), new(*replica.NotLeaderError))
+		for _, n := range o.up() {
+			o.requireNotServing(n, "nothing was changed. A. B. .* 2 more. To confirm the switch, run logd operator upgrade")
+		}
+
+		require.NoError(t, o.others(leader)[0].stop())
+		require.NoError(t, leader.r.Upgrade(t.Context()))
 		o.requireMigrated()
 	})
 }

@@ -86,13 +86,6 @@ func (r *Replica) Copy(ctx context.Context, source string, batches []entry.Copie
 	if err := e.awaitMigration(ctx); err != nil {
 		return err
 	}
-	for i := range batches {
-		if done := batches[i].Done; done != nil && done.Through != 0 { // in format 5, the committed entry would stop every node
-			if err := e.requireFormat(ctx, entry.Format6, done); err != nil {
-				return err
-			}
-		}
-	}
 	if err := checkAgainstReserve(batches, r.reserve.MaxKafkaBytes()); err != nil {
 		return err
 	}

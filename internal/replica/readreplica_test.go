@@ -61,18 +61,6 @@ func TestAReadReplicaNeverVotes(t *testing.T) {
 	})
 }
 
-func TestAReadReplicaWaitsForTheNewestFormat(t *testing.T) {
-	t.Parallel()
-	testutil.Bubble(t, func(t *testing.T) {
-		c := boot(t, 1, beforeTheSwitch(func(*replica.Config) {}))
-		l := c.leader().r
-		require.ErrorContains(t, l.AddNonvoter(t.Context(), replicaID), "run logd operator upgrade")
-		require.Len(t, l.Peers(), 1)
-		require.NoError(t, l.Upgrade(t.Context()))
-		c.addReadReplica()
-	})
-}
-
 // commitTime returns the mean time of many commits, one after another.
 func (c *cluster) commitTime() time.Duration {
 	const commits = 200

@@ -149,8 +149,7 @@ func (e *engine) isReady(leads bool) bool {
 
 // hasReachedGoal reports whether a follower has applied its goal.
 func (e *engine) hasReachedGoal() bool {
-	committed := e.goal.committed.Load()
-	if committed == 0 || e.raft.CommitIndex() < committed || !e.hasAppliedTo(committed) {
+	if !e.hasAppliedFirstCommit() {
 		return false
 	}
 	if e.cfg.ReadIndex == nil {
@@ -158,6 +157,12 @@ func (e *engine) hasReachedGoal() bool {
 	}
 	position := e.goal.position.Load()
 	return position != nil && e.nextPosition() >= *position
+}
+
+// hasAppliedFirstCommit reports whether a follower has applied goal.committed.
+func (e *engine) hasAppliedFirstCommit() bool {
+	committed := e.goal.committed.Load()
+	return committed != 0 && e.raft.CommitIndex() >= committed && e.hasAppliedTo(committed)
 }
 
 // hasAppliedTo reports whether the state machine has applied everything up to index, which is committed.

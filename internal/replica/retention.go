@@ -76,7 +76,7 @@ func (r *Replica) ReportStart(id uint64) (record.Position, error) {
 		return 0, err
 	}
 	// The next leader must know that the topic has such readers, before any of them has a start.
-	if e := r.engine.Load(); e != nil && r.topics.Format() >= entry.Format6 && !t.HasReportedStart {
+	if e := r.engine.Load(); e != nil && !t.HasReportedStart {
 		ctx, cancel := context.WithTimeout(context.Background(), noteStartTimeout)
 		defer cancel()
 		note := entry.Keep{Op: entry.NoteStart, Topic: t.Name, ID: t.ID}

@@ -80,17 +80,6 @@ func CheckGrowth(topics *catalog.Catalog, t *machine.Topic, to record.TopicConfi
 		return nil
 	}
 	why := t.GrowthObstacle(to, topics.Format())
-	for partition := range count {
-		for _, q := range topics.Consumers.QueuesOf(record.RowName(t.Name, partition)) {
-			if setting := q.GrowthObstacle(topics.Format()); setting != "" && why == "" {
-				why = fmt.Sprintf("its queue %q has %s", q.Name, setting)
-			}
-		}
-	}
-	if why != "" && to.PartitionCount() > count {
-		return &record.InvalidError{Field: "partitions", Why: fmt.Sprintf(
-			"topic %q cannot grow in format %d, since %s; switch the cluster to format %d first", t.Name, topics.Format(), why, entry.Format6)}
-	}
 	lastLetters := record.RowName(t.Name, to.PartitionCount()-1) + record.DeadSuffix
 	if len(lastLetters) > record.MaxStoredName && len(topics.Consumers.QueuesOf(t.Name)) > 0 {
 		why = fmt.Sprintf("the name of its queues' dead letters would have %d bytes, and the limit is %d", len(lastLetters), record.MaxStoredName)

@@ -218,12 +218,10 @@ func (a *Agent) openACL() (err error) {
 		Registerer: a.deps.Registry,
 
 		ConsumerNames: authz.ConsumerNames(a.cfg.ACL.ConsumerNames),
-		// Nodes of format 5 must decide alike, and an operator needs time to add rules.
-		ClaimsDue: func() bool { return a.replica.Topics().Format() >= entry.Format6 },
 		// A node has FormatLog until it has applied an entry. It serves no record then, and may need a pattern to admit its peers.
 		HoldsPatterns: func() bool {
 			format := a.replica.Topics().Format()
-			return entry.FormatLog < format && format < entry.Format6
+			return entry.FormatLog < format && format < replica.OldestFormat
 		},
 	})
 	if err != nil {
@@ -231,6 +229,11 @@ func (a *Agent) openACL() (err error) {
 	}
 	a.authz.SetProtected(a.cfg.Topics.Protect)
 	return nil
+}
+
+// policyChanges is replica.Config.PolicyChanges. The leader sees only its own policy, so another on any node counts too.
+func (a *Agent) policyChanges() []string {
+	return append(a.authz.ChangedByMigration(), a.drift.Warnings()...)
 }
 
 func (a *Agent) openRevoked() (err error) {

@@ -55,6 +55,7 @@ func (a *Agent) openReplica() (err error) {
 		FirstFormat:      a.deps.FirstFormat,
 		IsPassive:        a.deps.IsPassive,
 		FormatOf:         a.peers.FormatOf,
+		PolicyChanges:    a.policyChanges,
 		Witnesses:        a.roster.Witnesses,
 		HasReaders:       a.readers.HasAny,
 		Clock:            a.deps.Clock,

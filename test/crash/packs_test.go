@@ -32,6 +32,7 @@ import (
 	"github.com/logd-io/logd/internal/testutil/faultfs"
 	"github.com/logd-io/logd/internal/testutil/frametest"
 	"github.com/logd-io/logd/internal/testutil/memfs"
+	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/vfs"
@@ -142,7 +143,8 @@ type stage struct {
 }
 
 func forEachRole(t *testing.T, check func(t *testing.T, role int, mem *memfs.FS, stages []stage)) {
-	slow(t)
+	suite.Join(t, "heavy")
+	t.Parallel()
 	for role, id := range pairIDs {
 		t.Run(identity.NameOf(id), func(t *testing.T) {
 			t.Parallel()
@@ -269,8 +271,7 @@ func (p *pair) start(role int, fsys vfs.FS) {
 	var r *replica.Replica
 	r, p.err = replica.Open(replica.Config{
 		ID: pairIDs[role], FS: fsys, Dir: "data", SegmentBytes: 2048, ZeroAheadBytes: 512, Heartbeat: 500 * time.Millisecond, FlushAge: time.Second,
-		FirstFormat: entry.Format5,
-		Reserve:     3 << 38, // so near a memfs's free space that the node computes checkpoints, and keeps no packed segment
+		Reserve: 3 << 38, // so near a memfs's free space that the node computes checkpoints, and keeps no packed segment
 		Dial: func(context.Context, string) (net.Conn, error) {
 			peer := p.nodes[1-role].Load()
 			if peer == nil {

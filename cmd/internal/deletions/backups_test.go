@@ -24,7 +24,7 @@ type savedTopic struct {
 	madeAt     time.Time
 	partitions []*topic // of the topic and of its dead letters; immutable
 
-	ends map[string]uint64 // by partition: the highest next offset since then, from format 6 on
+	ends map[string]uint64 // by partition: the highest next offset since then
 
 	// What was erased under that name since, as the operator must list it.
 	erasedKeys    []string

@@ -69,8 +69,6 @@ func (w *world) noteElection() {
 		w.term = term
 		w.electedAt = time.Now()
 		w.leaders = w.voters
-		w.forgetHolds()
-		w.forgetEmptyStarts()
 		w.calmSince = time.Now()
 		w.equalSince = time.Now()
 	}
@@ -326,8 +324,6 @@ func (w *world) checkJob(t *topic, q *queue, j *job, got *logv1.Job) {
 	case r.isReadable() || j.ordered != "":
 	case r.offset >= t.lowest:
 		j.order(jobKeyDeleted)
-	case !t.config.KeepUnfinished && !w.sparesJobs():
-		j.order(jobLost)
 	case r.deletedBy != nil:
 		j.allow(pinKeyDeleted)
 	}

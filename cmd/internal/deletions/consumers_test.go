@@ -9,7 +9,6 @@ import (
 
 	"github.com/logd-io/logd/internal/base/syntax"
 	"github.com/logd-io/logd/internal/clients/jobrange"
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -91,9 +90,8 @@ func (t *topic) restart(q *queue, from uint64) {
 func (w *world) deleteQueue(t *topic, q *queue) {
 	w.callQueue("delete queue", t, q.name, "", func(ctx context.Context, cq *client.Queue) error { return cq.Delete(ctx) }, func() {
 		delete(t.queues, q.name)
-		if first := w.topics[t.base()]; w.format >= entry.Format6 {
-			first.deletedQueues = append(slices.Clip(first.deletedQueues), q.name)
-		}
+		first := w.topics[t.base()]
+		first.deletedQueues = append(slices.Clip(first.deletedQueues), q.name)
 	})
 }
 
@@ -287,9 +285,7 @@ func (w *world) rewindCursor(t *topic, name string, to uint64) {
 	}, func() {
 		w.checkUnused(t, name)
 		isAddedToGroup := t.cursors[name] == nil && w.isFromGroup(t, name)
-		if t.cursors[name] != nil || w.format >= entry.Format6 { // in format 5, a pending offset outlasts the cursor's creation
-			t.supersede(name)
-		}
+		t.supersede(name)
 		t.moveCursor(name, to, false)
 		if isAddedToGroup {
 			t.cursors[name].isFromGroup = true

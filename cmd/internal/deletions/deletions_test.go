@@ -46,9 +46,9 @@ func TestModel(t *testing.T) {
 }
 
 // play tells all stories in a random order. Odd seeds tell them to their ends, and half of the seeds have a single voter.
-// Of three seeds, one has format 5 until the story formatSwitch.
+// Of three seeds, one has format 6 until the story formatSwitch.
 func play(t *testing.T, seed uint64, counts map[string]int) {
-	w := newWorld(t, seed, []int{1, 3, 3, 1}[seed%4], []int{entry.Format5, entry.NewestFormat, entry.NewestFormat}[seed%3], counts)
+	w := newWorld(t, seed, []int{1, 3, 3, 1}[seed%4], []int{entry.Format6, entry.NewestFormat, entry.NewestFormat}[seed%3], counts)
 	for _, i := range w.rand.Perm(len(stories)) {
 		w.rand = rand.New(rand.NewPCG(seed, uint64(i+1))) // so a difference in timing does not change the later stories
 		w.tell(stories[i], seed%2 == 0)
@@ -86,7 +86,7 @@ func wanted() (names []string) {
 		"null value with keys ":   modes,
 		"empty key with keys ":    modes,
 		"protection from ":        forbiddenCalls,
-		"":                        {"tick", "duplicate", "offset of a transaction", "superseded offset", "range beside a transaction", "urgent delivery", "urgent redelivery", "limited delivery", "letter redriven in place", "letter left out", "wrong clock", "doubtful key", "replaced value left out", "renewed tombstone", "tombstone for another partition", "large record", "compressed batch", "frame of a proxy", "erasure in a restore", "cursor stopped by a restore", "gap in a restore", "gap in an import", "gap in a promotion", "erasure in a copy"},
+		"":                        {"tick", "duplicate", "offset of a transaction", "superseded offset", "range beside a transaction", "urgent delivery", "urgent redelivery", "limited delivery", "letter refused", "wrong clock", "doubtful key", "replaced value left out", "renewed tombstone", "tombstone for another partition", "large record", "compressed batch", "frame of a proxy", "erasure in a restore", "cursor stopped by a restore", "gap in a restore", "gap in an import", "gap in a promotion", "erasure in a copy"},
 		"refusal of restore for ": {"records", "an erasure", "the cluster's size"},
 		"call ": {
 			"delete topic", "delete queue", "delete cursor", "read cursor", "erase key", "pack", "compact", "run", "purge by age", "rewind to earliest",

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -31,16 +30,13 @@ func (w *world) noteGap(t *topic, s *seenTopic) {
 			t.appendToGap()
 		}
 	}
-	if saved := w.backups[sourceOf(t.name)]; saved != nil && s.Next > saved.ends[t.name] && w.format >= entry.Format6 {
+	if saved := w.backups[sourceOf(t.name)]; saved != nil && s.Next > saved.ends[t.name] {
 		saved.ends[t.name] = s.Next
 	}
 }
 
 // jumpTarget stands in for record.JumpTarget, whose gaps the model could not list.
 func (w *world) jumpTarget(saved *savedTopic) (target record.Offset) {
-	if w.format < entry.Format6 {
-		return 0
-	}
 	for _, t := range saved.partitions {
 		target = max(target, record.Offset(max(t.next(), saved.ends[t.name]))+20)
 	}

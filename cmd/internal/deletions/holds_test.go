@@ -9,7 +9,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -23,8 +22,6 @@ import (
 type hold struct {
 	from  uint64
 	until time.Time // zero while the transaction is open
-
-	format int // of the cluster when it ended
 }
 
 // holdSlack is how long a hold may outlast its time.
@@ -44,7 +41,6 @@ func (m *model) endHolds(t *topic) {
 	until := time.Now().Add(max(startKept, time.Since(t.transaction.items[0].appendedAt)))
 	for _, h := range t.transaction.holds {
 		h.until = until
-		h.format = m.format
 	}
 	if first := m.topics[t.base()]; until.After(first.heldUntil) {
 		first.heldUntil = until
@@ -59,13 +55,6 @@ func (t *topic) isHeld(r *item) bool {
 	return slices.ContainsFunc(t.holds, func(h *hold) bool {
 		return r.offset >= h.from && (h.until.IsZero() || time.Now().Before(h.until))
 	})
-}
-
-// forgetHolds follows an election. The new leader knows nothing of the transactions that have ended in format 5.
-func (m *model) forgetHolds() {
-	for _, t := range m.topics {
-		t.holds = filter(t.holds, func(h *hold) bool { return h.until.IsZero() || h.format >= entry.Format6 })
-	}
 }
 
 func (m *model) mayBeHeld(t *topic) bool {
@@ -182,5 +171,5 @@ func abortedBytes(w *world, t *topic, _ func() bool) {
 	w.end(t, false)
 	w.produce(t, 500, 0, "")
 	w.sleep(4 * time.Second)
-	w.countIf("spared beside aborted bytes", w.format >= entry.Format6 && t.lowest == 0)
+	w.countIf("spared beside aborted bytes", t.lowest == 0)
 }

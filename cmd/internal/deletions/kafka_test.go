@@ -127,7 +127,7 @@ func (w *world) noteKafkaSettings(first *topic, next record.TopicConfig, given p
 	if !w.canHave(first, next) || slices.Contains(sorted(given), invalid) {
 		w.violation("not refused", "topic %s went from %v to %v by %v", first.name, first.config, next, given)
 	}
-	isInherited := w.sparesJobs() && next.RetainAge != first.config.RetainAge && next.RetainAge != forever && given.expectsDefaultAge()
+	isInherited := next.RetainAge != first.config.RetainAge && next.RetainAge != forever && given.expectsDefaultAge()
 	span := w.segmentSpan(first)
 	for _, t := range w.partitionsOf(first.name) {
 		t.configure(next)

@@ -13,7 +13,6 @@ import (
 
 // model is what the cluster should hold. It uses the product's configurations as plain data, and calls none of their methods.
 type model struct {
-	format    int
 	topics    map[string]*topic
 	voters    []*voter
 	leaders   []*voter  // the voters that may have led since the last check
@@ -89,10 +88,9 @@ type item struct {
 	isTombstone bool
 	isErased    bool
 	isPacked    bool // certainly; any record may be
-	isUnclaimed bool // it was scheduled in format 6, while its topic had no queue
+	isUnclaimed bool // it was scheduled while its topic had no queue
 	isOpen      bool
 	isAborted   bool
-	isUncounted bool // it is open or aborted, and was written in format 6
 
 	priority      uint32
 	requestID     requestID

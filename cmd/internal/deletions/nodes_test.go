@@ -9,7 +9,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/pkg/client"
 )
@@ -144,5 +143,5 @@ func (w *world) upgrade() {
 	w.call("upgrade", "", func(ctx context.Context, cl *client.Client) error {
 		_, err := nodev1.NewNodeClient(cl.Conn()).Upgrade(ctx, &nodev1.UpgradeRequest{})
 		return err
-	}, func() { w.format = entry.NewestFormat })
+	}, func() {})
 }

@@ -68,7 +68,7 @@ var operations = []operation{
 	}},
 
 	{name: "a restart", call: func(w *world, _ *topic) { w.halt(w.byRole()...) }, after: sleeping(shortWhile)},
-	{name: "a switch of the format", format: entry.Format5, call: func(w *world, _ *topic) { w.upgrade() }, after: compacting},
+	{name: "a switch of the format", format: entry.Format6, call: func(w *world, _ *topic) { w.upgrade() }, after: compacting},
 }
 
 func reloading(c change) func(*world, *topic) {

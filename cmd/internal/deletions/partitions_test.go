@@ -4,7 +4,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
@@ -38,14 +37,9 @@ func (m *model) queuesOf(name string) (all []*queue) {
 	return all
 }
 
-// canGrow reports whether t may get the partitions of c. Before format 6, a history and some queues exclude that.
-func (m *model) canGrow(t *topic, c record.TopicConfig) bool {
-	needsOne := func(q *queue) bool { return q.config.ByKey || q.config.RateLimit > 0 || q.config.Cron != "" }
-	needsFormat6 := t.config.Keys == record.KeysHistory || slices.ContainsFunc(m.queuesOf(t.base()), needsOne)
-	if t.name == "default" || needsFormat6 && m.format < entry.Format6 {
-		return false
-	}
-	return c.Partitions > t.config.Partitions
+// canGrow reports whether t may get the partitions of c.
+func (t *topic) canGrow(c record.TopicConfig) bool {
+	return t.name != "default" && c.Partitions > t.config.Partitions
 }
 
 // checkPartitions checks the count, and that "All partitions have the same settings".

@@ -6,7 +6,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 
@@ -73,9 +72,6 @@ func sharedRequestIDs(w *world, t *topic, detour func() bool) {
 // claimedConsumers lets a stranger and the claimant make each call on the cursor and the queue of a claimed name. "Others then
 // need such a rule too before they use or change" them. The check after a refused call finds that nothing has moved.
 func claimedConsumers(w *world, t *topic, _ func() bool) {
-	if w.format < entry.Format6 { // "Claims apply from format 6 on."
-		return
-	}
 	w.setTopic(t, change{"RetainAge": time.Hour})
 	for range 3 {
 		w.produceSome(t, 0)
@@ -105,9 +101,6 @@ func claimedConsumers(w *world, t *topic, _ func() bool) {
 
 // readersQueue lets a principal that may only read a topic create a queue there, and never work. That queue "yields".
 func readersQueue(w *world, t *topic, _ func() bool) {
-	if !w.sparesJobs() {
-		return
-	}
 	w.shareSmallCluster()
 	w.as(reader, func() { w.setQueue(t, "one", nil) })
 	q := t.queues["one"]

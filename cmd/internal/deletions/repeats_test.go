@@ -56,7 +56,7 @@ func (w *world) add(t *topic, fresh ...*logv1.NewJob) {
 			if w.isAppended(t, j, res.Results[i]) {
 				r := &item{batch: batch, key: string(j.Record.Key), value: j.Record.Value, appendedAt: now, requestID: requestID{w.caller, j.RequestId}, priority: j.GetPriority()}
 				r.schedule(time.Duration(j.GetDelayMs()) * time.Millisecond)
-				r.isUnclaimed = !r.dueAt.IsZero() && w.sparesJobs() && len(t.queues) == 0
+				r.isUnclaimed = !r.dueAt.IsZero() && len(t.queues) == 0
 				t.append(r)
 			}
 		}
@@ -117,7 +117,7 @@ func (j *job) reopen(due time.Time) {
 	*j = job{fate: j.fate, record: j.record, isTracked: true, dueAt: due, priority: j.priority, isUnread: j.isUnread, deliveredAt: j.deliveredAt}
 }
 
-// redrive sends the queue's next dead letter back as a client of v0.5.0 does, and then runs all its dead jobs again. "Nothing
+// redrive tries to send a dead letter back as a client of v0.5.0 does, and then runs all its dead jobs again. "Nothing
 // is appended", so the check after each call finds the topic's end where it was.
 func (w *world) redrive(t *topic, q *queue) {
 	w.appendLetter(t, q)
@@ -134,44 +134,25 @@ func (w *world) redrive(t *topic, q *queue) {
 	})
 }
 
-// appendLetter asks to append the next dead letter to its topic, if that letter is of the queue.
+// appendLetter asks to append the first dead letter to its topic, with the token of the queue's redrive cursor.
 func (w *world) appendLetter(t *topic, q *queue) {
 	letters := w.topics[t.name+".dead"]
-	var listed *job
 	w.call("append letter", t.name+"/"+q.name, func(ctx context.Context, cl *client.Client) error {
-		cursor := cl.Topic(letters.shown).Cursor(redrivePrefix + q.name)
-		res, err := cursor.Next(ctx, "", 0)
+		res, err := cl.Topic(letters.shown).Cursor(redrivePrefix+q.name).Next(ctx, "", 0)
 		if err != nil || res.Record == nil {
 			return err
 		}
-		sent := letters.records[res.Record.Offset]
-		if sent.letter == nil || sent.letter.queue != q.name || sent.isErased {
-			return cursor.Commit(ctx, res.Done)
-		}
-		if j := q.jobs[sent.letter.original.offset]; j != nil && j.letter == sent.letter {
-			listed = j
-		}
-		onlyQueue := &logv1.Header{Key: "logd-only-queue", Value: []byte(t.base() + "/" + q.name)}
-		again := &logv1.Record{Key: res.Record.Key, Value: res.Record.Value, Headers: []*logv1.Header{onlyQueue}}
+		again := &logv1.Record{Key: res.Record.Key, Value: res.Record.Value}
 		_, err = cl.ProduceDone(ctx, "", res.Done, cl.Topic(t.shown).Part(again))
-		if offsets, _ := cl.Topic(t.shown).Offsets(ctx); err == nil && (listed == nil || offsets.Next > t.next()) {
-			w.violation("repeated", "a redrive has appended or run %s", describeRecord(letters, sent))
+		if err == nil {
+			w.violation("repeated", "a redrive has appended %s", describeRecord(letters, letters.records[res.Record.Offset]))
 		}
-		if apierr.ReasonOf(err) != apierr.ReasonAlreadyDone {
+		if apierr.ReasonOf(err) != apierr.ReasonInvalid {
 			return err
 		}
-		if listed != nil {
-			w.violation("letter skipped", "queue %s has not got %s", q.name, describeRecord(letters, sent))
-		}
-		w.counts["letter left out"]++
-		return cursor.Commit(ctx, res.Done)
-	}, func() {
-		if listed != nil {
-			w.counts["letter redriven in place"]++
-			listed.reopen(time.Now())
-			listed.note("redriven by its letter")
-		}
-	})
+		w.counts["letter refused"]++
+		return nil
+	}, func() {})
 }
 
 // finishBatch appends the output for a cursor's records in [first, end), with the token that a proxy makes for them.

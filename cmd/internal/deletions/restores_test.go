@@ -18,7 +18,6 @@ import (
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/clients/cli"
 	"github.com/logd-io/logd/internal/replica/export"
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
@@ -299,7 +298,7 @@ func (m *model) noteStoppedCursors(t, replaced *topic, s *seenTopic) {
 	}
 	hasLostRecords := replaced.id == t.id && len(filter(replaced.readable(), func(r *item) bool { return r.offset >= t.next() })) > 0
 	for _, c := range t.cursors {
-		c.isStopped = m.format >= entry.Format6 && hasLostRecords && !c.isMovedByGroup && !strings.HasSuffix(t.name, record.DeadSuffix)
+		c.isStopped = hasLostRecords && !c.isMovedByGroup && !strings.HasSuffix(t.name, record.DeadSuffix)
 	}
 }
 

@@ -113,7 +113,7 @@ func (m *model) ageOf(t *topic, v view) (time.Duration, cause) {
 // mayExpire returns why retention may take a record from plain readers.
 func (m *model) mayExpire(t *topic, r *item, v view) (causes []cause) {
 	isKept := m.keepsUnfinished(t, v.TopicConfig) && !m.mayPass(t, r, v) || m.awaitsQueue(t, r, v.TopicConfig)
-	if isKept && (v.KeepUnfinished || v.RetainSize == 0) || m.isPromised(t, r) || t.isHeld(r) {
+	if isKept && (v.KeepUnfinished || v.RetainSize == 0) || t.isPromised(r) || t.isHeld(r) {
 		return nil
 	}
 	if age, why := m.ageOf(t, v); !isKept && age > 0 && time.Since(r.appendedAt) >= age {
@@ -136,18 +136,16 @@ func (m *model) mayPass(t *topic, r *item, v view) bool {
 		if j == nil || j.ordered != "" || m.mayYield(t, q, j, v) { // a job and its record can go between two checks
 			continue
 		}
-		// If only a block has keep_unfinished, nothing would pin the record.
-		if !j.isTracked || !t.config.KeepUnfinished && !m.sparesJobs() {
+		if !j.isTracked {
 			return false
 		}
 	}
 	return len(t.queues) > 0
 }
 
-// mayCount reports whether a record may have counted towards a size since the last check. One that was aborted in format 5 counts
-// until it is purged.
+// mayCount reports whether a record may have counted towards a size since the last check.
 func (r *item) mayCount() bool {
-	return !r.isUncounted && (r.isReadable() || r.isAborted || time.Since(r.goneAt) < sizeDelay+checkInterval)
+	return !r.isOpen && !r.isAborted && (r.isReadable() || time.Since(r.goneAt) < sizeDelay+checkInterval)
 }
 
 // maxBytes returns an upper bound of the size of the readable records from an offset on.
@@ -296,7 +294,7 @@ func (m *model) mustDelete(t *topic, r *item) deadlines {
 		return due
 	}
 	keeps := m.mayKeepUnfinished(t)
-	mayPin := keeps || m.sparesJobs() && len(t.queues) > 0
+	mayPin := keeps || len(t.queues) > 0
 	isPassed := (!keeps || t.lastOfBatch(r) < t.passed()) && !(mayPin && t.awaitsLag(r))
 	if isPassed && !t.mayKeepStart() && !m.mayBeHeld(t) {
 		// "A record may outlive its age by about 3% or a few seconds."

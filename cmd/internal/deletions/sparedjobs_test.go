@@ -23,9 +23,6 @@ import (
 // jobYielded needs a reader's queue or a week without workers, which only the tests of those have for certain.
 const jobYielded cause = "the yielding of a queue"
 
-// sparesJobs reports whether jobs keep their records without keep_unfinished.
-func (m *model) sparesJobs() bool { return m.format >= entry.Format6 }
-
 // keepsUnfinished reports whether retention by these settings deletes only finished jobs.
 func (m *model) keepsUnfinished(t *topic, c record.TopicConfig) bool {
 	return c.KeepUnfinished || len(t.queues) > 0 && m.hasOnlyClustersAge(t, c)
@@ -33,7 +30,7 @@ func (m *model) keepsUnfinished(t *topic, c record.TopicConfig) bool {
 
 // hasOnlyClustersAge follows "The cluster's age" in internal/proxy/protocols/kafka/DESIGN.md too: an inherited age "spares jobs as the cluster's does".
 func (m *model) hasOnlyClustersAge(t *topic, c record.TopicConfig) bool {
-	return m.sparesJobs() && (!isExempt(c) || c.RetainAge > 0 && c.RetainAge == m.topics[t.base()].inheritedAge)
+	return !isExempt(c) || c.RetainAge > 0 && c.RetainAge == m.topics[t.base()].inheritedAge
 }
 
 // awaitsQueue follows: "Scheduled jobs are spared even before their topic has its first queue."
@@ -51,7 +48,7 @@ func (m *model) mayKeepUnfinished(t *topic) bool {
 	c := t.config
 	mayHaveJobs := len(t.queues) > 0 || m.lacksFirstQueue(t) && slices.ContainsFunc(t.records, func(r *item) bool { return !r.dueAt.IsZero() })
 	mayInherit := c.RetainAge > 0 && m.topics[t.base()].given.expectsDefaultAge()
-	return c.KeepUnfinished || mayHaveJobs && (m.hasOnlyClustersAge(t, c) || m.sparesJobs() && mayInherit)
+	return c.KeepUnfinished || mayHaveJobs && (m.hasOnlyClustersAge(t, c) || mayInherit)
 }
 
 // mayLose returns why retention may end a job, pinned or not.
@@ -71,7 +68,7 @@ func (m *model) mayLose(t *topic, q *queue, j *job) []cause {
 		if v.KeepUnfinished || oldest == nil {
 			return nil
 		}
-		isSparedByAge := m.sparesJobs() && (j.isDead() || oldest != j.record || m.keepsUnfinished(t, v.TopicConfig))
+		isSparedByAge := j.isDead() || oldest != j.record || m.keepsUnfinished(t, v.TopicConfig)
 		for _, c := range m.mayExpire(t, oldest, v) {
 			if c == topicSize || !isSparedByAge {
 				return []cause{jobLost}
@@ -85,7 +82,7 @@ func (m *model) mayLose(t *topic, q *queue, j *job) []cause {
 func (m *model) mayYield(t *topic, q *queue, j *job, v view) bool {
 	isSpared := j.state == logv1.JobState_JOB_STATE_LEASED || j.state == logv1.JobState_JOB_STATE_SCHEDULED && j.dueAt.After(time.Now())
 	isAbandoned := m.longestStop >= week-time.Hour && !q.config.Paused
-	return m.sparesJobs() && (isAbandoned || q.isOfReader) && !isSpared && !isExempt(t.config) && v.cluster.Size > 0
+	return (isAbandoned || q.isOfReader) && !isSpared && !isExempt(t.config) && v.cluster.Size > 0
 }
 
 // sizeBesideJobs returns a lower bound of what the cluster's size leaves to other records: "Jobs count first, but other records

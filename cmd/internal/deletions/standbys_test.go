@@ -97,9 +97,6 @@ func (w *world) checkCopy(ctx context.Context, source *topic, c *cluster) {
 
 // mirroredTopic erases records before and after a chain of mirrors has copied them. Then the first target is promoted by force.
 func mirroredTopic(w *world, t *topic, detour func() bool) {
-	if w.format < entry.Format6 {
-		return
-	}
 	onLetters((*world).deleteTopic)(w, t) // those of an earlier topic
 	w.setTopic(t, change{"RetainAge": time.Hour, "Keys": pick(w, record.NoKeys, record.KeysHistory)})
 	first, second := w.newStandby(1), w.newStandby(2)

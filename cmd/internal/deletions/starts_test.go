@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 )
 
@@ -21,11 +20,8 @@ const (
 type reportedStart struct {
 	offset uint64
 	at     time.Time
-	format int // of the cluster at that time
 	// isNoted says that the cluster may know of a report for the topic. Only partition 0 has it.
 	isNoted bool
-	// mayBeLost says that an election in format 5 has found the partition empty.
-	mayBeLost bool
 
 	assumedAt time.Time // when a new leader may have assumed one
 }
@@ -58,22 +54,12 @@ func (w *world) listStart(t *topic) {
 		}
 		t.start.offset = start
 		t.start.at = began
-		t.start.format = w.format
-		t.start.mayBeLost = false
 	})
 }
 
-// isPromised reports whether retention must spare a record, also after an election. Format 6 knows nothing of earlier reports.
-func (m *model) isPromised(t *topic, r *item) bool {
-	isKnown := t.start.format == m.format || m.electedAt.Before(t.start.at) && len(m.leaders) == 1
-	return r.offset >= t.start.offset && time.Since(t.start.at) < startKept && isKnown && !t.start.mayBeLost
-}
-
-// forgetEmptyStarts follows an election. In format 5, "all partitions with records wait".
-func (m *model) forgetEmptyStarts() {
-	for _, t := range m.topics {
-		t.start.mayBeLost = t.start.mayBeLost || m.format < entry.Format6 && len(t.readable()) == 0
-	}
+// isPromised reports whether retention must spare a record, also after an election.
+func (t *topic) isPromised(r *item) bool {
+	return r.offset >= t.start.offset && time.Since(t.start.at) < startKept
 }
 
 // mayKeepStart reports whether retention may be waiting for a reader.
@@ -83,7 +69,7 @@ func (t *topic) mayKeepStart() bool {
 
 // noteAssumedStart follows: a new leader assumes a report for each partition of a topic that has ever had one.
 func (m *model) noteAssumedStart(t *topic) {
-	if time.Since(m.electedAt) <= shortWhile && (m.format < entry.Format6 || m.topics[t.base()].start.isNoted) {
+	if time.Since(m.electedAt) <= shortWhile && m.topics[t.base()].start.isNoted {
 		t.start.assumedAt = time.Now()
 	}
 }

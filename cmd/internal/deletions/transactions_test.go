@@ -10,7 +10,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -90,7 +89,6 @@ func (w *world) begin(t *topic, records ...*logv1.Record) {
 		batch := t.next()
 		for _, r := range records {
 			added := &item{batch: batch, key: string(r.Key), value: r.Value, nulls: nullsOf(r), appendedAt: now, isOpen: true}
-			added.isUncounted = w.format >= entry.Format6
 			x.items = append(x.items, added)
 			t.append(added)
 		}
@@ -151,7 +149,6 @@ func (w *world) end(t *topic, isCommit bool) {
 		}
 		for _, r := range x.items {
 			r.isOpen = false
-			r.isUncounted = false
 			r.note("committed")
 			t.reveal(r)
 		}

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -28,7 +27,7 @@ func (w *world) addUnique(t *topic, key string) {
 	now := time.Now()
 	w.call("add unique", fmt.Sprintf("%s of %s at %d", key, t.name, t.next()), func(ctx context.Context, cl *client.Client) error {
 		_, err := logv1.NewJobsClient(cl.Conn()).Add(ctx, &logv1.AddJobsRequest{Jobs: []*logv1.NewJob{j}})
-		isPinned := w.sparesJobs() && slices.ContainsFunc(t.withKey(key), func(r *item) bool { return r.deletedBy == nil && t.hasJob(r) })
+		isPinned := slices.ContainsFunc(t.withKey(key), func(r *item) bool { return r.deletedBy == nil && t.hasJob(r) })
 		if apierr.ReasonOf(err) == apierr.ReasonConflict && len(t.history(key)) == 0 && !isPinned {
 			w.violation("wrong key", "%s of %s is free, but: %v", key, t.name, err)
 		}
@@ -81,7 +80,7 @@ func (w *world) finishUnique(t *topic, j *job, receipt string) {
 		values := t.history(key)
 		hasNewer := len(values) > 0 && slices.Max(values) > j.record.offset
 		switch {
-		case hasTombstone && len(t.queues) > 1 && w.format >= entry.Format6:
+		case hasTombstone && len(t.queues) > 1:
 			w.violation("deleted without a cause", "finishing job %d has deleted its key for the other queues of %s", j.record.offset, t.name)
 		case isShared && len(w.queueNames(t)) == 1:
 			w.violation("not deleted", "the only queue of %s cannot free the key %s", t.name, key)

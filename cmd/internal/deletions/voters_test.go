@@ -118,7 +118,7 @@ func (m *model) mayDeclare(t *topic, c record.TopicConfig) bool {
 		if field == "AppendOnly" && !m.isAgreed(func(file *config.Node) bool { return block(file).AppendOnly }) {
 			return false
 		}
-		if field == "Partitions" && !(m.canGrow(t, c) && m.isAgreed(func(file *config.Node) bool { return block(file).Partitions >= c.Partitions })) {
+		if field == "Partitions" && !(t.canGrow(c) && m.isAgreed(func(file *config.Node) bool { return block(file).Partitions >= c.Partitions })) {
 			return false
 		}
 		limit := limits[field]
@@ -152,7 +152,7 @@ func (m *model) isSettled() bool {
 // canHave reports whether a topic may get those settings.
 func (m *model) canHave(t *topic, c record.TopicConfig) bool {
 	switch {
-	case t.breaksProtection(c), c.Partitions != t.config.Partitions && !m.canGrow(t, c):
+	case t.breaksProtection(c), c.Partitions != t.config.Partitions && !t.canGrow(c):
 		return false
 	case c.KeepUnfinished && c.RetainSize == 0, c.AppendOnly && t.transaction != nil:
 		return false

@@ -42,7 +42,7 @@ type world struct {
 }
 
 func newWorld(t *testing.T, seed uint64, voters, format int, counts map[string]int) *world {
-	m := model{format: format, topics: map[string]*topic{}, backups: map[string]*savedTopic{}, erasedAt: map[string]time.Time{}, groups: map[string]*group{}}
+	m := model{topics: map[string]*topic{}, backups: map[string]*savedTopic{}, erasedAt: map[string]time.Time{}, groups: map[string]*group{}}
 	w := &world{model: m, t: t, seed: seed, rand: rand.New(rand.NewPCG(seed, 0)), counts: counts, caller: admin}
 	t.Cleanup(w.report)
 	w.cluster = startCluster(t, voters, format)

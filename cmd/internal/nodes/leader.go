@@ -52,11 +52,7 @@ func checkLeads(view *nodev1.ClusterView) error {
 	case view.GetLeaderId() != view.GetNodeId():
 		return apierr.NotLeader{Leader: view.GetLeaderId(), Address: view.GetPeers()[i].GetRpcAddr(), Term: view.GetTerm()}
 	}
-	err := protocol.CheckView(view)
-	if err != nil && view.GetFormat() > 0 && view.GetFormat() < protocol.Oldest {
-		return fmt.Errorf("%w; the cluster has format %d, so use the logd command of that release for the switch", err, view.GetFormat())
-	}
-	return err
+	return protocol.CheckView(view)
 }
 
 // checkInConfiguration returns an error if the node id is not in the Raft configuration. The error lists the ids that

@@ -48,10 +48,14 @@ func Upgrade(ctx context.Context, connect *cli.Connect, format uint32) error {
 
 func planUpgrade(ctx context.Context, connect *cli.Connect, view *nodev1.ClusterView, leader nodev1.NodeClient) (*nodev1.UpgradeResponse, error) {
 	plan, err := leader.Upgrade(ctx, &nodev1.UpgradeRequest{DryRun: true})
-	if err == nil && plan.GetFormat() < protocol.Current {
-		return nil, refusalUnderOldLeader(ctx, connect, view)
+	switch {
+	case err != nil, plan.GetFormat() >= protocol.Current:
+		return plan, err
+	case plan.GetPreviousFormat() < protocol.Oldest: // a rolling restart would leave no node that serves this format
+		return nil, apierr.Failed{Why: fmt.Sprintf("the cluster has format %d, and a rolling upgrade begins in format %d: "+
+			"first run logd operator upgrade with the logd of its leader's release", plan.GetPreviousFormat(), protocol.Oldest)}
 	}
-	return plan, err
+	return nil, refusalUnderOldLeader(ctx, connect, view)
 }
 
 // refusalUnderOldLeader asks the members for their formats, and returns the error that a leader of this version would.

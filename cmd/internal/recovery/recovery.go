@@ -33,6 +33,8 @@ type Plan struct {
 	Lost      []offline.Loss   // the records that this node lacks
 	Salvage   *offline.Salvage // set if the log is corrupt
 	KeptDir   string           // with a Salvage: where the original files go
+	// IsMigration says that the gap switches data from before format 6 to the newest format.
+	IsMigration bool
 }
 
 // Survivor says how much data a stopped node has.
@@ -71,7 +73,7 @@ func NewPlan(o *inspect.Node, opt Options) (_ *Plan, err error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &Plan{Lost: self.Lost}
+	p := &Plan{Lost: self.Lost, IsMigration: self.Format != 0 && offline.SwitchesForGap(self.Format, o.JumpTo)}
 	// The operator has accepted the loss of an interrupted salvage already, and the node cannot start until it ends.
 	isAccepted := opt.AcceptCorruption || o.IsSalvaging()
 	if self.NeedsSalvage && isAccepted {

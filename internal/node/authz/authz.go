@@ -35,7 +35,7 @@ type Authorizer struct {
 	logger  hclog.Logger
 	metrics *metrics
 
-	claimsDue, holdsPatterns func() bool // see Options
+	holdsPatterns func() bool // see Options
 
 	// current is the version of the rules that is in force. Every call loads it once. It is immutable,
 	// except for its cached decisions and its missing rules, so a reload is a single Swap.
@@ -45,8 +45,6 @@ type Authorizer struct {
 	loaded sources    // the files of the current version; guarded by mu
 	seen   sources    // the files at the last check; guarded by mu
 	failed *sources   // the files that did not load and were reported; guarded by mu, nil if there are none
-
-	wereClaimsDue bool // at the last check; guarded by mu
 }
 
 // version is a set of rules that is in force between two reloads.
@@ -171,7 +169,7 @@ func (g Grant) Can(topic string, actions ...Action) bool {
 		return false
 	}
 	v := g.authorizer.current.Load()
-	if isGroups(actions) && g.authorizer.judgeName(v, Grant{caller: g.caller, method: g.method, needs: setOf(Group), name: topic}) == nameRefused {
+	if isGroups(actions) && v.judgeName(Grant{caller: g.caller, method: g.method, needs: setOf(Group), name: topic}) == nameRefused {
 		return false
 	}
 	return (!g.caller.Proxied || v.canActAs(g.caller)) && v.canAny(g.caller, objectOf(topic, actions), actions)

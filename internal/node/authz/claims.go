@@ -1,8 +1,6 @@
 package authz
 
 import (
-	"cmp"
-	"fmt"
 	"regexp"
 	"slices"
 	"strings"
@@ -161,71 +159,4 @@ func (v *version) overridesClaims(g Grant) bool {
 		return v.canAny(g.caller, anyTopic, manages)
 	}
 	return v.canAny(g.caller, g.topic, manages)
-}
-
-// areClaimsDue returns whether claims refuse calls. Until then, the rules that those calls lack are reported.
-func (a *Authorizer) areClaimsDue() bool { return a.claimsDue == nil || a.claimsDue() }
-
-// renewOnceClaimsAreDue makes open streams ask again when claims begin to refuse calls.
-func (a *Authorizer) renewOnceClaimsAreDue() {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	isDue := a.areClaimsDue()
-	if isDue && !a.wereClaimsDue {
-		a.supersede(a.current.Load().successor())
-	}
-	a.wereClaimsDue = isDue
-}
-
-// Subjects returns the names, groups and patterns that the policy mentions. The caller must not change them.
-func (a *Authorizer) Subjects() []string {
-	if p := a.current.Load().policy; p != nil {
-		return p.subjects
-	}
-	return nil
-}
-
-// Use says that a principal has used a cursor, a queue or a Kafka group.
-type Use struct {
-	record.Consumer
-	IsGroup   bool
-	Principal string // empty: unknown
-}
-
-// RefusedByClaims returns a sorted line for each of the uses that a claim refuses, with the rule that would allow it. It adds
-// the calls that this process has let pass because claims were not due.
-func (a *Authorizer) RefusedByClaims(uses []Use) (lines []string) {
-	v := a.current.Load()
-	if v.policy == nil || v.names == NamesEnforce { // then those calls are refused already
-		return nil
-	}
-	calls := map[query]Grant{}
-	for _, use := range uses {
-		g := Grant{caller: Caller{Role: client, Name: use.Principal}, topic: record.BaseTopic(use.Topic), name: nameInRules(use.Consumer)}
-		if use.IsGroup {
-			g.needs = setOf(Group)
-		}
-		if v.lacksName(g) && v.policy.touchesClaim(g) {
-			calls[query{use.Principal, g.name, Group}] = g
-		}
-	}
-	for rule, g := range v.missing.all() {
-		if v.policy.touchesClaim(g) {
-			calls[rule] = g
-		}
-	}
-	for rule, g := range calls {
-		what := fmt.Sprintf("the cursor or queue %q of topic %q", g.name, g.topic)
-		if g.needs == setOf(Group) {
-			what = fmt.Sprintf("the group %q", g.name)
-		}
-		who := "its creator, whose name this node does not know, may lose"
-		if rule.principal != "" {
-			who = showName(rule.principal) + " loses"
-		}
-		rule.principal = cmp.Or(rule.principal, "PRINCIPAL")
-		lines = append(lines, fmt.Sprintf("A rule claims %s, so %s it. To prevent that, add: %s", what, who, v.policy.lineFor(rule)))
-	}
-	slices.Sort(lines)
-	return lines
 }

@@ -7,12 +7,9 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/logd-io/logd/internal/wire/record"
 )
 
 // claimsModel is a random policy, with the manual's rules about names written out for a fixed set of principals.
@@ -151,36 +148,12 @@ func TestAManagerOverridesAClaimOnlyOnPurpose(t *testing.T) {
 	require.Error(t, tryGroup(a, "risk", "CommitOffsets", "billing"))
 }
 
-func TestClaimsAreReportedUntilTheyAreDue(t *testing.T) {
+func TestAMigrationNamesTheClaims(t *testing.T) {
 	f := Files{Policy: filepath.Join(t.TempDir(), "policy.csv")}
 	require.NoError(t, os.WriteFile(f.Policy, []byte(shopClaimsBilling), 0o600))
-	var isDue atomic.Bool
-	a := call(t)(Open(Options{Files: f, ClaimsDue: isDue.Load}))
-	stream, err := a.Check(proxiedCaller("risk"), "/log.v1.Topics/ConsumeStream")
-	require.NoError(t, err)
-	billing := record.Consumer{Topic: "orders", Name: "billing"}
-	stream, err = a.CheckConsumer(stream, billing)
-	require.NoError(t, err)
-	require.NoError(t, tryConsumer(a, proxiedCaller("risk"), "/log.v1.Topics/Commit", "orders", "risk"))
-	require.Equal(t, []string{"p, risk, billing, consume.group"}, a.MissingRules())
-	require.Equal(t, []string{
-		`A rule claims the cursor or queue "billing" of topic "orders", so its creator, whose name this node does not know, may lose it. ` +
-			`To prevent that, add: p, PRINCIPAL, billing, consume.group`,
-		`A rule claims the cursor or queue "billing" of topic "orders", so risk loses it. To prevent that, add: p, risk, billing, consume.group`,
-		`A rule claims the group "billing", so mail loses it. To prevent that, add: p, mail, billing, consume.group`,
-	}, a.RefusedByClaims([]Use{
-		{Consumer: billing, Principal: "shop"}, {Consumer: billing},
-		{Consumer: record.Consumer{Topic: "mail", Name: "billing"}, Principal: "ann"},
-		{Consumer: record.Consumer{Topic: "mail", Name: "billing"}, Principal: "mail", IsGroup: true},
-	}))
-	a.renewOnceClaimsAreDue()
-	require.False(t, stream.IsStale())
-
-	isDue.Store(true)
-	require.Error(t, tryConsumer(a, proxiedCaller("risk"), "/log.v1.Topics/Commit", "orders", "billing"))
-	a.renewOnceClaimsAreDue()
-	require.True(t, stream.IsStale())
-	_, err = a.Renew(stream)
-	require.Error(t, err)
-	require.Empty(t, a.MissingRules())
+	changed := call(t)(Open(Options{Files: f})).ChangedByMigration()
+	require.Len(t, changed, 1)
+	require.Contains(t, changed[0], `named "billing`)
+	require.Empty(t, call(t)(Open(Options{Files: f, ConsumerNames: NamesEnforce})).ChangedByMigration())
+	require.Empty(t, ByRole().ChangedByMigration())
 }

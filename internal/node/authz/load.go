@@ -152,7 +152,6 @@ func (f Files) compileRules(src sources) (p *policy, err error) {
 		return nil, &FileError{Path: errPath, Err: errors.New(first)}
 	}
 	p.digest = digest
-	p.subjects = subjects
 	return p, nil
 }
 

@@ -39,7 +39,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 func missingRulesGauge(a *Authorizer) prometheus.Collector {
 	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Namespace: "logd", Subsystem: "acl", Name: "missing_rules",
-		Help: `Rules that calls at this node have lacked under consumer_names = "warn" or in format 5, and that the policy still lacks.`,
+		Help: `Rules that calls at this node have lacked under consumer_names = "warn", and that the policy still lacks.`,
 	}, func() float64 { return float64(len(a.current.Load().missing.all())) })
 }
 

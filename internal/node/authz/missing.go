@@ -59,11 +59,7 @@ func (m *missingRules) all() map[query]Grant {
 func (a *Authorizer) reportMissing(g Grant) {
 	rule := query{g.caller.principal(), g.name, Group}
 	if g.version.missing.add(rule, g) {
-		cause := `consumer_names = "enforce" would refuse this call`
-		if g.version.policy.touchesClaim(g) {
-			cause = "the policy gives this name to others, so this call is refused after logd operator upgrade"
-		}
-		a.logger.Warn("a rule is missing; "+cause, "rule", g.version.policy.lineFor(rule), "method", g.method)
+		a.logger.Warn(`a rule is missing; consumer_names = "enforce" would refuse this call`, "rule", g.version.policy.lineFor(rule), "method", g.method)
 	}
 }
 
@@ -71,14 +67,14 @@ func (a *Authorizer) reportMissing(g Grant) {
 // the list with every change of the policy.
 func (a *Authorizer) inheritMissing(v *version) {
 	for rule, g := range a.current.Load().missing.all() {
-		if a.judgeName(v, g) == nameReported {
+		if v.judgeName(g) == nameReported {
 			v.missing.add(rule, g)
 		}
 	}
 }
 
-// MissingRules returns the sorted lines that the policy lacks for calls that this process has allowed under NamesWarn, or
-// before claims were due. It returns at most 1,000.
+// MissingRules returns the sorted lines that the policy lacks for calls that this process has allowed under NamesWarn.
+// It returns at most 1,000.
 func (a *Authorizer) MissingRules() (lines []string) {
 	v := a.current.Load()
 	for rule := range v.missing.all() {

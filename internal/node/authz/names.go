@@ -82,20 +82,16 @@ const (
 )
 
 // judgeName decides by v about the name of a call that the other rules allow.
-func (a *Authorizer) judgeName(v *version, g Grant) nameVerdict {
+func (v *version) judgeName(g Grant) nameVerdict {
 	needsEveryName := v.names == NamesWarn || v.names == NamesEnforce
 	isChecked := needsEveryName || v.policy != nil && v.policy.claims != nil
 	if !isChecked || !v.lacksName(g) {
 		return nameAllowed
 	}
-	if v.names == NamesEnforce {
-		return nameRefused
-	}
-	isClaimed := v.policy.touchesClaim(g) && !v.overridesClaims(g)
 	switch {
-	case isClaimed && a.areClaimsDue():
+	case v.names == NamesEnforce, v.policy.touchesClaim(g) && !v.overridesClaims(g):
 		return nameRefused
-	case isClaimed, v.names == NamesWarn:
+	case v.names == NamesWarn:
 		return nameReported
 	}
 	return nameAllowed
@@ -103,7 +99,7 @@ func (a *Authorizer) judgeName(v *version, g Grant) nameVerdict {
 
 // checkName refuses a call that lacks the rule for its name, or reports that rule.
 func (a *Authorizer) checkName(g Grant) *DeniedError {
-	verdict := a.judgeName(g.version, g)
+	verdict := g.version.judgeName(g)
 	if verdict == nameReported {
 		a.reportMissing(g)
 	}

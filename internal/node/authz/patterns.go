@@ -11,8 +11,8 @@ import (
 // Under the built-in model, a principal that ends in * stands for all names that begin with the text before it, in a rule and
 // as the member of a group.
 //
-// v0.5.0 loads such lines and ignores them. An upgrade must not open topics unnoticed, and nodes of both versions must decide
-// alike. So the lines are held back until the cluster switches its format, and the switch lists them.
+// Releases up to v0.5.0 ignore such lines, and an upgrade must not give access unasked. So the lines are held back until an
+// operator has confirmed the migration of that data. A node that waits for it serves no records, but does serve admins and peers.
 
 // patternsOf returns the subjects that are patterns.
 func patternsOf(subjects []string) []string {
@@ -53,31 +53,23 @@ func (p *policy) holdPatterns(isHeld func() bool) error {
 // arePatternsHeld returns whether the policy has patterns that do not apply yet. p may be nil.
 func (p *policy) arePatternsHeld() bool { return p != nil && p.literal != nil && p.isHeld() }
 
-// awaitsSwitch returns whether the policy allows q once its patterns apply, and not before. p may be nil.
-func (p *policy) awaitsSwitch(q query) bool {
-	return p.arePatternsHeld() && !p.literal.decideCached(q) && p.decideOwn(q)
-}
-
-// HeldPatterns returns a sentence for each pattern of principals that the switch of the format puts in force.
-func (a *Authorizer) HeldPatterns() (lines []string) {
-	p := a.current.Load().policy
-	if !p.arePatternsHeld() {
+// ChangedByMigration returns a sentence for each rule that meant something else before format 6, with the step to take.
+func (a *Authorizer) ChangedByMigration() (lines []string) {
+	v := a.current.Load()
+	if v.policy == nil {
 		return nil
 	}
-	for _, pattern := range p.patterns {
+	for _, pattern := range v.policy.patterns {
 		lines = append(lines, fmt.Sprintf("The policy's lines for %q have had no effect, and will give access to every principal that matches. "+
 			"To prevent that, delete them", pattern))
 	}
-	return lines
-}
-
-// renewOncePatternsAreHeld makes open streams ask again if a node that began empty has found its cluster in the old format.
-func (a *Authorizer) renewOncePatternsAreHeld() {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	p := a.current.Load().policy
-	if p.arePatternsHeld() && !p.isHoldReported.Swap(true) {
-		a.logger.Warn("the policy's lines for principals with * have no effect until logd operator upgrade, and then give access", "principals", p.patterns)
-		a.supersede(a.current.Load().successor())
+	if v.policy.claims == nil || v.names == NamesEnforce { // then a name needs its rule already
+		return lines
 	}
+	for _, claim := range v.policy.claims.rules {
+		lines = append(lines, fmt.Sprintf("A consume.group rule will close the cursors, queues and groups named %q to other principals. "+
+			"Give each principal that uses them such a rule", claim.pattern))
+	}
+	slices.Sort(lines)
+	return slices.Compact(lines)
 }

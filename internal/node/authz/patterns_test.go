@@ -96,10 +96,9 @@ func TestAPrincipalMayEndInAStar(t *testing.T) {
 	require.NoError(t, err)
 	require.True(t, g.Visible()("orders"))
 	require.False(t, g.Visible()("invoices"))
-	require.Empty(t, a.HeldPatterns())
 }
 
-func TestAnUpgradePutsPatternsInForceOnlyWithTheSwitch(t *testing.T) {
+func TestAMigrationPutsPatternsInForceOnlyWithTheSwitch(t *testing.T) {
 	var isHeld atomic.Bool
 	a, err := authz.Open(authz.Options{Files: write(t, "", prefixedRules).Files, HoldsPatterns: isHeld.Load})
 	require.NoError(t, err)
@@ -111,10 +110,7 @@ func TestAnUpgradePutsPatternsInForceOnlyWithTheSwitch(t *testing.T) {
 		require.Equal(t, !holds, canCallOn(a, through("gateway", "sso:billing:ann"), produceTo, "invoices"))
 		require.True(t, canCallOn(a, through("gateway", "accountants"), produceTo, "invoices"))
 	}
-	isHeld.Store(true)
-	require.Len(t, a.HeldPatterns(), 2)
-	require.Contains(t, a.HeldPatterns()[1], `"sso:billing:*"`)
-	_, err = a.Check(through("gateway", shopAPI), produceTo)
-	require.ErrorContains(t, err, "applies only after logd operator upgrade")
+	require.Len(t, a.ChangedByMigration(), 2)
+	require.Contains(t, a.ChangedByMigration()[1], `"sso:billing:*"`)
 	require.Equal(t, open(t, "", prefixedRules).Digest(), digest)
 }

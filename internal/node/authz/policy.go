@@ -4,7 +4,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 
 	"github.com/casbin/casbin/v3"
 )
@@ -27,18 +26,16 @@ type policy struct {
 	anyMatcher string      // decides about anyTopic
 	parts      actionSet   // the parts of Consume that the files name; Consume decides about the others
 
-	takesPlainRules bool     // the rules that a refusal suggests work under the model
-	hasNarrowRules  bool     // some rule is for ImpersonateAs
-	managers        *policy  // has only the rules that spell out Manage; nil: there are none
-	owners          *policy  // has only the rules that spell out Group; nil: there are none
-	claims          *claims  // nil: there are none
-	subjects        []string // see subjectsOf
-	digest          string   // of the model and the rules
+	takesPlainRules bool    // the rules that a refusal suggests work under the model
+	hasNarrowRules  bool    // some rule is for ImpersonateAs
+	managers        *policy // has only the rules that spell out Manage; nil: there are none
+	owners          *policy // has only the rules that spell out Group; nil: there are none
+	claims          *claims // nil: there are none
+	digest          string  // of the model and the rules
 
-	patterns       []string    // under the built-in model: the subjects that end in *
-	literal        *policy     // decides while isHeld returns true; nil unless patterns can be held
-	isHeld         func() bool // set with literal
-	isHoldReported atomic.Bool
+	patterns []string    // under the built-in model: the subjects that end in *
+	literal  *policy     // decides while isHeld returns true; nil unless patterns can be held
+	isHeld   func() bool // set with literal
 
 	decisions
 

@@ -19,8 +19,6 @@ type Options struct {
 	Registerer prometheus.Registerer // nil: no metrics
 
 	ConsumerNames ConsumerNames // needs a policy
-	// ClaimsDue returns whether claimed names are protected yet. It must not block. nil: they are.
-	ClaimsDue func() bool
 	// HoldsPatterns returns whether the built-in model still ignores principals that end in *. It must not block. nil: it does not.
 	HoldsPatterns func() bool
 }
@@ -30,10 +28,7 @@ func Open(o Options) (*Authorizer, error) {
 	if o.Logger == nil {
 		o.Logger = hclog.NewNullLogger()
 	}
-	a := &Authorizer{
-		files: o.Files, logger: o.Logger, metrics: newMetrics(o.Registerer),
-		claimsDue: o.ClaimsDue, wereClaimsDue: o.ClaimsDue == nil, holdsPatterns: o.HoldsPatterns,
-	}
+	a := &Authorizer{files: o.Files, logger: o.Logger, metrics: newMetrics(o.Registerer), holdsPatterns: o.HoldsPatterns}
 	first := &version{names: o.ConsumerNames, superseded: make(chan struct{})}
 	if o.Files.Policy == "" {
 		a.logger.Warn("there is no acl block: every certificate of role client may produce and consume, every one of role admin may do everything")
@@ -100,8 +95,6 @@ func (a *Authorizer) Run(ctx context.Context) error {
 		select {
 		case <-tick.C:
 			a.poll()
-			a.renewOnceClaimsAreDue()
-			a.renewOncePatternsAreHeld()
 		case <-ctx.Done():
 			return nil
 		}

@@ -43,12 +43,9 @@ func (p *policy) adviseManage(c Caller, object string) string {
 // advise names the rules that allow the queries, which have one object. p may be nil.
 func (p *policy) advise(missing ...query) string {
 	var lines, requests []string
-	var hint, later string
+	var hint string
 	for _, q := range missing {
 		hasPrincipalObject := q.action == ImpersonateAs && q.object != anyPrincipal
-		if p.awaitsSwitch(q) {
-			later = "; a line with * in its principal would allow it too, but applies only after logd operator upgrade"
-		}
 		// People paste these rules, so a name that is not known must not become *.
 		switch {
 		case !fitsRule(q.principal), hasPrincipalObject && !fitsRule(q.object):
@@ -67,7 +64,6 @@ func (p *policy) advise(missing ...query) string {
 		lines = append(lines, p.ruleFor(q))
 		requests = append(requests, "("+q.columns()+")")
 	}
-	hint += later
 	switch {
 	case p == nil:
 		return "only an acl policy can allow that, and the nodes have none: set acl { policy } with rules for all callers, and " + aclrule.Advice(lines) + hint

@@ -14,7 +14,6 @@ import (
 	"github.com/logd-io/logd/internal/cluster/membership"
 	"github.com/logd-io/logd/internal/node/bootstrap"
 	"github.com/logd-io/logd/internal/replica"
-	"github.com/logd-io/logd/internal/replica/state/identity"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 )
@@ -192,7 +191,6 @@ func (j *Joiner) joinUntilAccepted(ctx context.Context) error {
 			if err == nil {
 				err = j.Replica.Bind(cluster)
 			}
-			err = j.explainOldRelease(err)
 			accepted = err == nil
 			if accepted {
 				break
@@ -225,15 +223,6 @@ func (j *Joiner) joinUntilAccepted(ctx context.Context) error {
 		}
 	}
 	return nil
-}
-
-// explainOldRelease replaces the error with which a node of protocol 5 refuses a read replica, whose id it cannot parse.
-// That refusal keeps such a leader from promoting the replica. Any other error is returned as it is.
-func (j *Joiner) explainOldRelease(err error) error {
-	if err == nil || !identity.IsReadReplica(j.ID) || !strings.Contains(err.Error(), "does not belong to "+identity.NameOf(j.ID)+",") {
-		return err
-	}
-	return apierr.Precondition{Why: "a read replica needs format 6, and that node runs an older release: upgrade all nodes, and run logd operator upgrade"}
 }
 
 // Promise implements bootstrap.Asker.

@@ -98,15 +98,9 @@ func (p *Policy) ApplyBlock(ctx context.Context, d config.Topic, agreed record.T
 	if machine.IsRestoring(p.Replica.Topics().Links(), d.Name) { // the end of the restore wakes Run
 		return nil
 	}
-	// A growth is a change of its own, so that its refusal delays no other setting. It comes first, since keys may forbid it.
+	// A growth is a change of its own, so that its refusal delays no other setting.
 	growthErr := p.grow(ctx, d, agreed)
-	rest := d
-	if growthErr != nil && cmp.Or(agreed.Keys, topicConfig(d).Keys) == record.KeysHistory {
-		// Before format 6, no retry could succeed with history.
-		rest.Keys = ""
-		agreed.Keys = record.NoKeys
-	}
-	err := p.notePause(d, cmp.Or(p.configure(ctx, rest, agreed), growthErr))
+	err := p.notePause(d, cmp.Or(p.configure(ctx, d, agreed), growthErr))
 	return cmp.Or(err, p.setCompression(ctx, d))
 }
 

@@ -51,7 +51,7 @@ func TestBlocksWithPartitionsOrACompactionLag(t *testing.T) {
 	}
 }
 
-func TestHistoryWaitsForTheGrowthOfItsBlock(t *testing.T) {
+func TestHistoryNeedNotWaitForTheGrowthOfItsBlock(t *testing.T) {
 	withReplica(t, func(t *testing.T, r *replica.Replica) {
 		require.NoError(t, r.CreateTopic(t.Context(), "orders", record.TopicConfig{Keys: record.KeysNewest}, 0))
 		block := config.Topic{Name: "orders", Keys: "history", Partitions: 2}
@@ -59,7 +59,8 @@ func TestHistoryWaitsForTheGrowthOfItsBlock(t *testing.T) {
 		p.Replica = r
 		agreed := record.TopicConfig{Keys: record.KeysHistory}
 		require.ErrorContains(t, p.ApplyBlock(t.Context(), block, agreed), "no majority")
-		require.Len(t, p.OutdatedTopics(), 1, "compaction waits too")
+		first, _ := r.Topics().Find("orders")
+		require.Equal(t, record.KeysHistory, first.Config.Keys)
 		agreed.Partitions = 2
 		require.NoError(t, p.ApplyBlock(t.Context(), block, agreed))
 		got, _ := r.Topics().Find("orders:1")

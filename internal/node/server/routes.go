@@ -73,7 +73,6 @@ func routes(cfg *Config, streams *call.Supervisor, tracker *progress.Tracker, er
 	}
 	members := &cluster.Members{
 		NodeID: cfg.NodeID, Replica: rep, Promises: cfg.Promises, Streams: streams, Address: cfg.address, Probe: cfg.Probe, Logger: cfg.Logger,
-		Retention: cfg.Retention,
 	}
 	tunnels := &cluster.Tunnels{NodeID: cfg.NodeID, View: rep.View, Address: cfg.address, Dial: cfg.DialTunnel, Streams: streams}
 	repairs := cluster.NewRepairs(rep, streams)

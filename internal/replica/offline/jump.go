@@ -8,6 +8,7 @@ import (
 	"github.com/logd-io/logd/internal/replica/export"
 	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/machine"
+	"github.com/logd-io/logd/internal/wire/record"
 )
 
 // pauseSince returns the pause of a restore that ends now. It is zero if the source is recent, or its time unknown.
@@ -17,6 +18,15 @@ func pauseSince(source time.Time) entry.Pause {
 		return entry.Pause{}
 	}
 	return entry.Pause{From: source.UnixNano(), To: now.UnixNano()}
+}
+
+// MigrationWarning is for the operator if SwitchesForGap holds. No node gets to compare its policy with the switch then (I38).
+const MigrationWarning = "the data is from before format 6, and the gap switches it to the newest format, which has other permissions and defaults. " +
+	"Before you start the node, read Safer defaults in the changelog of v0.6.0. Above all, a policy's lines for principals that end in * now give access"
+
+// SwitchesForGap reports whether a gap up to jumpTo migrates data of that format.
+func SwitchesForGap(format int, jumpTo record.Offset) bool {
+	return jumpTo != 0 && format < entry.Format6
 }
 
 // jumpEntries returns the entries that apply j to all topics of m, or none if it is zero. They need format 6. The new cluster has

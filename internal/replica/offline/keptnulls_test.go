@@ -143,7 +143,7 @@ func TestASalvageThatLosesTheMigrationKeepsNullValues(t *testing.T) {
 		s.erase(record.DefaultTopic, 0)
 		s.produce(record.DefaultTopic)
 		h := s.end(true, nil)
-		fs := h.corrupted(t, h.lastFrame(t, "format 6").zeroed())
+		fs := h.corrupted(t, h.lastFrame(t, fmt.Sprint("format ", entry.NewestFormat)).zeroed())
 		removeCheckpoints(t, fs)
 		require.NotEmpty(t, salvage(t, fs).Entries)
 		require.Equal(t, entry.Format6, storedFormat(t, fs))

@@ -1,6 +1,7 @@
 package offline_test
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -37,7 +38,7 @@ func (s *server) requireLargeRecord(stored []byte) {
 	s.t.Helper()
 	_, err := s.ReadIndex(s.t.Context())
 	require.NoError(s.t, err)
-	require.Equal(s.t, entry.NewestFormat, s.Topics().Format())
+	require.GreaterOrEqual(s.t, s.Topics().Format(), entry.Format6)
 	require.Equal(s.t, len(stored), s.Topics().LargestPart("files"))
 	files, err := s.Topics().Find("files")
 	require.NoError(s.t, err)
@@ -63,7 +64,7 @@ func TestASalvageKnowsTheLargestPartOfALostEntry(t *testing.T) {
 		h := s.end(true, nil)
 		lost := 0
 		for _, f := range h.frames {
-			if strings.Contains(f.description, "format 6") || record.IsLarge(int(f.size)) {
+			if strings.Contains(f.description, fmt.Sprint("format ", entry.NewestFormat)) || record.IsLarge(int(f.size)) {
 				h.fs = h.corrupted(t, corruption{f.file, f.at, frameHeader})
 				lost++
 			}

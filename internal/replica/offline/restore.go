@@ -58,6 +58,8 @@ type RestoreResult struct {
 	JumpTo     record.Offset `json:"next_offsets_from,omitempty"` // see Restore
 	BadObjects []string      `json:"bad_objects,omitempty"`       // what is wrong with each
 	Lost       []Loss        `json:"lost,omitempty"`
+	// IsMigrated says that the point's format was older than 6, and that the gap has needed the switch to the newest.
+	IsMigrated bool `json:"migrated,omitempty"`
 	// IsSkipped says that an earlier run has finished. Only the uuids of the clusters are then set.
 	IsSkipped bool `json:"skipped,omitempty"`
 }
@@ -308,6 +310,7 @@ func (r *restorer) beginCluster(ctx context.Context) error {
 	if r.m.Cluster != r.Cluster {                               // otherwise an interrupted run has published this point
 		entries = append(entries, entry.ReplaceCluster(r.m.Cluster, r.Cluster))
 	}
+	r.out.IsMigrated = SwitchesForGap(r.m.Format(), r.JumpTo)
 	entries = append(entries, jumpEntries(r.m, entry.Jump{To: r.JumpTo, Pause: pauseSince(r.out.Time)})...)
 	state := manifest.Bucket{Term: r.term}
 	if r.To != nil { // it names no point, so the first leader makes one with a current time

@@ -30,7 +30,7 @@ var (
 	simLetters = record.Consumer{Topic: simJobs + record.DeadSuffix, Name: record.RedriveCursor(simPlain.Name)}
 )
 
-// The cluster's limits delete no job, a reader's queue yields and reports it, and redrives run in place, while leaders come and go.
+// The cluster's limits delete no job, a reader's queue yields and reports it, and no redrive appends, while leaders come and go.
 func TestCrowdedQueuesThroughFailovers(t *testing.T) {
 	suite.Join(t, "heavy")
 	for seed := range uint64(2) {
@@ -54,14 +54,14 @@ func (w *world) playCrowding() {
 	w.startClient(simLetters, 500*time.Millisecond, (*simClient).appendLetter)
 	w.spawn(w.advanceRetention)
 	// These events come first: a full topic waits for a leader that has lasted ten seconds, and may find none later.
-	w.await("no queue has yielded, or no letter was sent back", func(c *counts) bool { return min(c.Yielded, c.ReportedLosses, c.SentLetters) > 0 })
+	w.await("no queue has yielded, or no letter was refused", func(c *counts) bool { return min(c.Yielded, c.ReportedLosses, c.RefusedLetters) > 0 })
 	w.spawn(w.injectFailovers)
 	w.pause(w.opt.length)
 }
 
 func (c *simClient) caller() dispatch.Caller { return dispatch.Caller{IsReader: c.consumer == simSpy} }
 
-// appendLetter redrives as a client of v0.5.0 does: it appends the next dead letter to the topic, with the token of its cursor.
+// appendLetter tries to redrive as a client of v0.5.0 does: it appends the next dead letter to the topic, with the token of its cursor.
 func (c *simClient) appendLetter(ctx context.Context, n *simNode) {
 	since := c.o.confirmations()
 	s, err := n.r.Consumers().Next(ctx, c.caller(), dispatch.CursorAsk{CursorScope: catalog.CursorScope{Consumer: c.consumer}, Done: c.done})
@@ -70,7 +70,6 @@ func (c *simClient) appendLetter(ctx context.Context, n *simNode) {
 		return
 	}
 	c.o.noteReported(c.o.consumed.handled, s.Done)
-	c.o.noteHurriedByLetter(s.Done)
 	again := record.AppendHeader(slices.Clone(delivered(s.Records[0])), record.HeaderOnlyQueue, simJobs+"/"+simPlain.Name)
 	part := record.Part{Topic: simJobs, Count: 1, Records: record.AppendToBatch(nil, again), Done: new(s.Done)}
 	c.pauseRandomly(300 * time.Millisecond)
@@ -79,30 +78,11 @@ func (c *simClient) appendLetter(ctx context.Context, n *simNode) {
 		if err != nil {
 			return
 		}
-		switch res, err := p.Wait(ctx); {
-		case err != nil:
-		case res.Parts[0].Err == nil:
-			c.o.count(func(c *counts) { c.SentLetters++ })
-		case errors.As(res.Parts[0].Err, new(apierr.AlreadyDone)): // the letter is left out
+		if res, err := p.Wait(ctx); err == nil && errors.As(res.Parts[0].Err, new(*record.InvalidError)) {
+			c.o.count(func(c *counts) { c.RefusedLetters++ })
 			c.done = s.Done.Token()
 		}
 	})
-}
-
-// noteHurriedByLetter notes that a redrive of the letter's job begins. Another redrive may be faster, and this one then makes
-// the job due.
-func (o *oracle) noteHurriedByLetter(token record.Mark) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	q := o.model.consumers[simPlain]
-	if q == nil {
-		return
-	}
-	for _, offset := range q.inState(jobs.Dead) {
-		if q.jobs[offset].letter == token.Offset-1 {
-			o.consumed.hurried[jobName{simPlain, offset}] = true
-		}
-	}
 }
 
 // checkNoRedrive checks records that an entry appends; mu is held.

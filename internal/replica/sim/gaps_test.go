@@ -34,7 +34,7 @@ func TestGapsThroughFaults(t *testing.T) {
 func (w *world) leaveGaps(rng *rand.Rand) {
 	for i := 0; w.pause(time.Duration(rng.IntN(3000)) * time.Millisecond); i++ {
 		n := w.leader()
-		if n == nil || n.r.Topics().Format() < entry.Format6 {
+		if n == nil || n.r.Topics().Format() < replica.OldestFormat {
 			continue
 		}
 		e := n.engine()

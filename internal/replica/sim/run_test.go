@@ -18,7 +18,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/testutil/suite"
 )
 
@@ -152,7 +151,7 @@ func simulateInChild(t *testing.T, seed uint64) {
 	opt.transactions = seed%29%2 == 1 && !opt.rollbacks && !opt.stalls && !opt.slowNodes
 	opt.oldLogs = beginsOnOldLogs(seed)
 	opt.bucket = seed%11 == 10
-	opt.readReplica = seed%43%4 == 1 && opt.firstFormat() == entry.NewestFormat
+	opt.readReplica = seed%43%4 == 1
 	// One in 41 has crowded queues instead, and half of those without partitions and transactions have gaps.
 	if seed%41 == 40 {
 		opt = simOptions{seed: seed, trace: trace, length: simLength, consumers: true, crowded: true}

@@ -38,7 +38,7 @@ type counts struct {
 
 	Compressed, Stamped, CompressedPieces, CompressedKafka, EndedCompressions int
 
-	Jumps, Yielded, ReportedLosses, SentLetters int
+	Jumps, Yielded, ReportedLosses, RefusedLetters int
 
 	Commits, Aborts, TimedOut, OldTickets, LateCalls, AbortedReads int
 

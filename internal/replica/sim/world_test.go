@@ -66,10 +66,10 @@ func (o simOptions) retainSize() int64 {
 	return 0
 }
 
-// firstFormat lets every third seed begin in format 5, unless it has a script or is crowded.
+// firstFormat lets every third seed begin in format 6, unless it has a script or is crowded.
 func (o simOptions) firstFormat() int {
 	if o.script == nil && !o.crowded && o.seed%31%3 == 1 {
-		return entry.Format5
+		return entry.Format6
 	}
 	return entry.NewestFormat
 }

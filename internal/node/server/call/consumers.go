@@ -5,7 +5,6 @@ import (
 	"strings"
 
 	"github.com/logd-io/logd/internal/node/authz"
-	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
@@ -42,27 +41,3 @@ func (g *Guard) unhashedName(c record.Consumer) string {
 	}
 	return c.Name
 }
-
-// RefusedByClaims returns a line for each cursor, queue and group that a principal loses once claimed names are protected, with
-// the rule that prevents it. It goes by the creators of the stored ones, and by the calls that this node has served.
-func (c Caller) RefusedByClaims() []string {
-	g := c.guard
-	names := map[uint64]string{} // the state has only the hash of a creator
-	for _, name := range g.authz.Subjects() {
-		names[hashNames(name)] = name
-	}
-	var uses []authz.Use
-	for _, consumer := range g.catalog.Consumers.List() {
-		if consumer.Creator == 0 { // an administrator
-			continue
-		}
-		if noted := g.catalog.CreatorName(consumer.Creator); hashNames(noted) == consumer.Creator {
-			names[consumer.Creator] = noted
-		}
-		uses = append(uses, authz.Use{Consumer: consumer.Consumer, IsGroup: catalog.IsCommit(consumer), Principal: names[consumer.Creator]})
-	}
-	return g.authz.RefusedByClaims(uses)
-}
-
-// HeldPatterns returns a line for each pattern of principals that the switch of the format puts in force.
-func (c Caller) HeldPatterns() []string { return c.guard.authz.HeldPatterns() }

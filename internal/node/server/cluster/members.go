@@ -46,7 +46,7 @@ type Raft interface {
 	ForceVote(ctx context.Context) (replica.ForcedVote, error)
 	Topics() *catalog.Catalog
 	Upgrade(ctx context.Context) error
-	CheckUpgrade(ctx context.Context) error
+	CheckUpgrade(ctx context.Context) (effects []string, err error)
 }
 
 // Promises keeps the node's one promise about its cluster (package bootstrap).
@@ -65,8 +65,6 @@ type Members struct {
 	Address  func(id string) string
 	Probe    func(ctx context.Context, id string) error // nil: no node is probed before a removal
 	Logger   hclog.Logger
-	// Retention returns this node's settings, or nil.
-	Retention func() *nodev1.Retention
 
 	removeMu sync.Mutex // held while a RemovePeer checks the voters and then changes the configuration
 	joinMu   sync.Mutex // held while a Join reads and then changes the configuration

@@ -58,7 +58,6 @@ func (s *Service) ConsumeCursor(ctx context.Context, req *logv1.TopicConsumeRequ
 			reader, _ := strconv.ParseUint(id, 10, 32) // 0 gets a random id
 			ask.Reader = uint32(reader)
 		}
-		ask.NeedsPlainTokens = ids == nil
 		ask.MayDelegate = metadata.ValueFromIncomingContext(ctx, record.MetadataBatchStart) != nil
 	}
 	return s.longPoll(ctx, by, req.GetWaitMs(), func(ctx context.Context, wait time.Duration) (pollResult, error) {

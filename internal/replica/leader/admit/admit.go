@@ -14,12 +14,9 @@
 package admit
 
 import (
-	"context"
-
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/logd-io/logd/internal/base/observe/loglimit"
 	"github.com/logd-io/logd/internal/replica/leader/batcher"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/wire/record"
@@ -65,7 +62,6 @@ type Leader interface {
 // Consumers is what the passes need of a *dispatch.Dispatcher.
 type Consumers interface {
 	ResolveOutput(done *record.Mark) error
-	Redrive(ctx context.Context, queue record.Consumer, offsets []record.Offset) (uint64, error)
 }
 
 // Reserve is what the passes need of a *reserve.Disk.
@@ -81,7 +77,6 @@ type Submitter struct {
 	compressor   *compressor
 	keyBrake     keyBrake
 	earlyWriters earlyWriters
-	leftOutLines loglimit.Limiter[struct{}]
 }
 
 // New returns a Submitter. It starts no goroutine.

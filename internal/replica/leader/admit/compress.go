@@ -64,7 +64,7 @@ func newCompressor(reg prometheus.Registerer, logger hclog.Logger) *compressor {
 // framesOf returns the frames of a large part, or nil if it stays plain.
 func (s *Submitter) framesOf(p record.Part) []record.Frame {
 	t, err := s.cfg.Catalog.Find(p.Topic)
-	if p.Offer != nil && s.mayKeepFrames(&t) {
+	if p.Offer != nil && mayKeepFrames(&t) {
 		if frames := s.compressor.keep(&p); frames != nil {
 			return frames
 		}

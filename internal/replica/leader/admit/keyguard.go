@@ -31,25 +31,16 @@ type guardedGroup struct {
 	watched *batcher.KeyWatch // set if the group passes only while its key is unchanged
 }
 
-// guardKeys watches, replaces or refuses the groups that finish a unique job or append a dead letter again. It needs the tokens
-// as resolveTokens leaves them.
+// guardKeys watches, replaces or refuses the groups that finish a unique job. It needs the tokens as resolveTokens leaves them.
 func (s *Submitter) guardKeys(b *batcher.Batch, retries int) {
 	for at, parts := range record.Groups(b.Parts) {
 		done := parts[0].Done
-		if done == nil || done.Action != record.Done {
-			continue
-		}
-		var guard func(*guardedGroup) error
-		switch {
-		case done.IsRedrive():
-			guard = (*guardedGroup).guardRedrive
-		case done.Queue && slices.ContainsFunc(parts, func(p record.Part) bool { return deletesKey(&p, done) }):
-			guard = (*guardedGroup).guardFinish
-		default:
+		isAck := done != nil && done.Action == record.Done && done.Queue
+		if !isAck || !slices.ContainsFunc(parts, func(p record.Part) bool { return deletesKey(&p, done) }) {
 			continue
 		}
 		g := &guardedGroup{s: s, client: b.Client, parts: parts, retries: retries}
-		if err := guard(g); err != nil {
+		if err := g.guardFinish(); err != nil {
 			b.Refuse(at, len(parts), err) // the other groups may be from other clients
 		} else if g.watched != nil {
 			g.watched.At = at

@@ -1,7 +1,6 @@
 package admit
 
 import (
-	"context"
 	"testing"
 
 	"github.com/hashicorp/go-hclog"
@@ -138,11 +137,6 @@ func (n *node) QueueProgress(p batcher.Progress) (*batcher.PendingBatch, error) 
 }
 
 func (n *node) ResolveOutput(*record.Mark) error { return n.tokenErr }
-
-func (n *node) Redrive(context.Context, record.Consumer, []record.Offset) (uint64, error) {
-	n.t.Fatal("no test of this package has a dead job")
-	return 0, nil
-}
 
 func (n *node) MaxKafkaBytes() int { return n.maxKafkaBytes }
 

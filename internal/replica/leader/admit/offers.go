@@ -5,17 +5,12 @@ import (
 	"slices"
 
 	"github.com/logd-io/logd/internal/base/compressed"
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
 // mayKeepFrames reports whether a topic's parts may be stored in the frames of a proxy. t is zero for a topic that the part creates.
-func (s *Submitter) mayKeepFrames(t *catalog.Topic) bool {
-	// Older nodes would skip a stamp. They would also hand such a frame to readers that do.
-	if s.cfg.Catalog.Format() < entry.Format6 {
-		return false
-	}
+func mayKeepFrames(t *catalog.Topic) bool {
 	// Each node would decode the frame for its index, and so would each read by key. Only the topic can ask for that price.
 	return !t.HasKeys() || t.Config.Compression == record.Zstd
 }

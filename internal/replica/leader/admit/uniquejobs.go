@@ -8,7 +8,6 @@ import (
 
 	"github.com/logd-io/logd/internal/replica/leader/batcher"
 	"github.com/logd-io/logd/internal/replica/leader/dispatch"
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/wire/record"
@@ -54,7 +53,7 @@ func (g *guardedGroup) guardFinish() error {
 	if err != nil {
 		return &batcher.LookupError{Topic: done.Topic, Cause: err}
 	}
-	if other := g.otherQueue(versions); other != "" && view.Format >= entry.Format6 {
+	if other := g.otherQueue(versions); other != "" {
 		return g.finishInSharedTopic(freesKey, other)
 	}
 	if !slices.ContainsFunc(g.parts, func(p record.Part) bool { return freesKey(p) && !namesVersion(p) }) {

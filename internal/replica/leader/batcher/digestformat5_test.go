@@ -33,14 +33,14 @@ func TestARetryMayHaveAnotherTrace(t *testing.T) {
 func TestTracedRetriesCrossTheSwitchFromFormat5(t *testing.T) {
 	r := newLegacyRig(t)
 	r.apply(entry.SetFormat(entry.Format5, entry.Limits{Max: 9, RequestIDs: 6}))
-	r.produce(traced(1, "v", "own"))
+	old := traced(1, "v", "own")
+	old.AddDigests()
+	asReleased, _ := hashRecords(old.Parts[0].Records, 0)
+	old.digests, old.format5Digests = []uint32{uint32(asReleased)}, nil
+	r.produce(old)
 	r.produce(traced(2, "v", ""))
-	inFlight := r.submit(traced(3, "v", "own"))
-	asReleased, _ := hashRecords(inFlight.batch.Parts[0].Records, 0)
-	require.Equal(t, []uint32{uint32(asReleased)}, inFlight.batch.digests, "a leader of v0.5.0 must recognize the retry")
 
 	r.apply(newestFormat)
-	require.Equal(t, []PartResult{{Offset: 2, Duplicate: true}}, r.produce(traced(3, "v", "own")).Parts)
 	require.Equal(t, []PartResult{{Duplicate: true}}, r.produce(traced(1, "v", "own")).Parts)
 	require.Equal(t, []PartResult{{Offset: 1, Duplicate: true}}, r.produce(traced(2, "v", "the proxy's")).Parts)
 	require.Equal(t, apierr.RequestIDReused{}, r.produce(traced(1, "other", "own")).Parts[0].Err)

@@ -130,14 +130,13 @@ func (t *term) pendingIn(c *catalog.Cursor) (tokens []record.Mark) {
 }
 
 // laterOfPending returns the later of a reader's token and the pending commit of the kind that the reader gets. Its next token would
-// not cover those of another kind, so they are committed first. With plain tokens for several partitions, that holds for all (D9).
+// not cover those of another kind, so they are committed first.
 func (t *term) laterOfPending(ctx context.Context, c *catalog.Cursor, token record.Mark, hasTopicTokens bool) (record.Mark, error) {
-	if token.Whole.IsSet != hasTopicTokens || !hasTopicTokens && len(c.Partitions) > 1 {
+	if token.Whole.IsSet != hasTopicTokens {
 		token = c.Start() // it is pending too, or committed
 	}
 	for _, pending := range t.pendingIn(c) {
-		isOfReader := pending.Whole.IsSet == hasTopicTokens && (hasTopicTokens || len(c.Partitions) == 1)
-		if !isOfReader {
+		if pending.Whole.IsSet != hasTopicTokens {
 			if err := t.commitNow(ctx, pending); err != nil {
 				return token, err
 			}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/jobs"
 	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/wire/record"
@@ -140,7 +139,7 @@ func (r *round) passHole(j *jobs.Job, end record.Offset) record.JobChange {
 		}
 	}
 	switch {
-	case r.Format < entry.Format6, r.Topic.Transactions.IsUsed, j.Offset >= keys.TombstoneEnd:
+	case r.Topic.Transactions.IsUsed, j.Offset >= keys.TombstoneEnd:
 		return record.JobChange{End: end}
 	case j.Offset < from:
 		return record.JobChange{End: min(end, from)}

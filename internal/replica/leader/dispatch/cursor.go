@@ -9,7 +9,6 @@ import (
 	"weak"
 
 	"github.com/logd-io/logd/internal/base/limits/membudget"
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/machine"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/replica/store/pack"
@@ -37,8 +36,6 @@ type CursorAsk struct {
 	MaxRecords int           // 0 means 1
 	Patience   time.Duration // how long another reader may keep records without a commit; 0: turnTime
 	Reader     uint32        // the caller's id, unless its token has one; 0: a random one
-	// NeedsPlainTokens is set for a proxy of v0.5.0, which cannot parse a topic token.
-	NeedsPlainTokens bool
 	// MayDelegate lets Next respond with only the start of a batch, which the caller then reads from a follower.
 	MayDelegate bool
 }
@@ -87,9 +84,8 @@ type cursorCall struct {
 
 	cursor *catalog.Cursor // as of the last look
 	token  record.Mark     // the caller's, as term.resume returns it
-	// hasTopicTokens is false for a partition's name, and during an upgrade from v0.5.0. The readers then share the cursor.
-	hasTopicTokens bool
-	takesTurns     bool
+	// takesTurns is false for a partition's name, whose readers share the cursor.
+	takesTurns bool
 }
 
 func (c *cursorCall) resume(ctx context.Context) (err error) {
@@ -97,9 +93,7 @@ func (c *cursorCall) resume(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	// Only a client of v0.5.0 reads a redrive cursor. It may leave without a commit, and its successor must not wait.
-	c.hasTopicTokens = c.IsWhole && c.cursor.Format >= entry.Format6 && !c.NeedsPlainTokens && !c.IsRedrive()
-	c.takesTurns = c.hasTopicTokens && (c.Done != "" || c.Wait > 0)
+	c.takesTurns = c.IsWhole && (c.Done != "" || c.Wait > 0)
 	if reader := c.token.Whole.Reader; reader != 0 {
 		c.Reader = reader
 	}
@@ -122,7 +116,7 @@ func (c *cursorCall) unmovedToken(step *Step) record.Mark {
 	}
 	// The step's token may be another reader's pending one, and has no record check (D4).
 	nothing := c.cursor.Start()
-	if c.hasTopicTokens {
+	if c.IsWhole {
 		nothing.Whole = record.Whole{IsSet: true, Reader: c.Reader}
 	} else {
 		nothing.Epoch = c.cursor.First().Epoch
@@ -189,11 +183,11 @@ func (c *cursorCall) look(ctx context.Context) (Step, obstacle, error) {
 // readNext returns what follows the caller's token and all commits, and the position of that start.
 func (c *cursorCall) readNext(ctx context.Context) (Step, record.Position, error) {
 	// A pending commit is read before the cursor, since it is dropped only once the cursor shows it.
-	start, err := c.t.laterOfPending(ctx, c.cursor, c.token, c.hasTopicTokens)
+	start, err := c.t.laterOfPending(ctx, c.cursor, c.token, c.IsWhole)
 	if err != nil {
 		return Step{}, 0, err
 	}
-	if c.hasTopicTokens {
+	if c.IsWhole {
 		start.Whole = record.Whole{IsSet: true, Position: start.Whole.Position, Reader: c.Reader}
 	}
 	// The cursor may have been rewound or taken over meanwhile. Its offsets then no longer belong to this reader.
@@ -212,15 +206,7 @@ func (c *cursorCall) readNext(ctx context.Context) (Step, record.Position, error
 // read returns what follows the start.
 func (c *cursorCall) read(ctx context.Context, start record.Mark) (Step, error) {
 	maxRecords := max(c.MaxRecords, 1)
-	hasSeveral := len(c.cursor.Partitions) > 1
-	if hasSeveral && !c.hasTopicTokens {
-		if step, err := c.skipInOnePartition(); err != nil || step.HasMoved {
-			return step, err
-		}
-		maxRecords = 1 // a plain token covers only its own partition
-	}
-	// Only the nodes of format 6 are sure to know such a read.
-	delegates := c.MayDelegate && maxRecords > 1 && c.cursor.Format >= entry.Format6 && (c.hasTopicTokens || !c.IsWhole)
+	delegates := c.MayDelegate && maxRecords > 1
 	delegated := Step{CursorBatch: catalog.CursorBatch{Done: start, LogEnd: c.cursor.LogEnd()}, IsDelegated: true, Index: c.cursor.Index}
 	// Behind an open transaction, only a read tells whether the unread records lie before it.
 	if delegates && c.cursor.StableEnd() == c.cursor.LogEnd() && c.cursor.HasUnread(&start) {
@@ -250,26 +236,6 @@ func (c *cursorCall) read(ctx context.Context, start record.Mark) (Step, error) 
 		return delegated, nil
 	}
 	return Step{CursorBatch: reader.Batch(records)}, nil
-}
-
-// skipInOnePartition returns a step past the deleted records of one partition, if any has some. With another partition's record,
-// a plain token would not commit them, and they would be reported again and again.
-func (c *cursorCall) skipInOnePartition() (Step, error) {
-	for i := range c.cursor.Partitions {
-		p := &c.cursor.Partitions[i]
-		lowest, err := c.t.topics.Records.ReadableFrom(p.Topic, p.Committed())
-		if err != nil {
-			return Step{}, err
-		}
-		if lowest > p.Committed() {
-			c.deadline = time.Time{} // the other partitions' records follow in the next call
-			done := record.Mark{Consumer: p.State.Consumer, Epoch: p.State.Epoch ^ record.CheckOf(p.LastWrite), Offset: lowest}
-			return Step{CursorBatch: catalog.CursorBatch{
-				Done: done, Skipped: uint64(lowest - p.Committed()), HasMoved: true, Partitions: len(c.cursor.Partitions), LogEnd: p.Position,
-			}}, nil
-		}
-	}
-	return Step{}, nil
 }
 
 // cursorNews has channels that are closed at the next such event in any partition of a cursor's scope.

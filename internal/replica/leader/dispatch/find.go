@@ -30,8 +30,8 @@ type JobQuery struct {
 type JobPage struct {
 	Jobs []Job
 	More bool
-	// With More, these are the From and the FromPartition of the next page. Next is above 0: a client of v0.5.0 sends no partition,
-	// and would get the first page for ever.
+	// With More, these are the From and the FromPartition of the next page. Next is above 0, since a request without an
+	// offset and a partition gets the first page.
 	Next          record.Offset
 	NextPartition uint32
 }

@@ -139,28 +139,6 @@ func TestACursorReadsInTheOrderOfAppendsThroughGrowthFailoversAndEviction(t *tes
 	}
 }
 
-// D9. A proxy of v0.5.0 gets the same order, one record at a time.
-func TestPlainTokensKeepTheOrderOfAppends(t *testing.T) {
-	withWindowTopic(t, 3, func(t *testing.T, w *windowTopic) {
-		random := rand.New(rand.NewPCG(1, 2))
-		for range 60 {
-			w.putRandom(random)
-		}
-		for i := range w.records {
-			if i%7 == 0 {
-				w.elect()
-			}
-			s, err := w.d.Next(w.ctx, alice, dispatch.CursorAsk{CursorScope: whole(billing), Done: w.done, MaxRecords: 9, NeedsPlainTokens: true})
-			require.NoError(t, err)
-			require.Equal(t, w.places(i, i+1), recordsOf(s))
-			require.False(t, s.Done.Whole.IsSet)
-			require.Equal(t, w.offsetsAfter(i), w.committed())
-			w.done = s.Done.Token()
-		}
-		require.Empty(t, w.read(), "a newer proxy goes on with that token")
-	})
-}
-
 // D4
 func TestARewindOfAnyPartitionEndsATopicToken(t *testing.T) {
 	withAllReader(t, func(t *testing.T, r *allReader) {
@@ -246,32 +224,26 @@ func TestAnOutputThatNeedsTheBucketKeepsLaterOnesOut(t *testing.T) {
 }
 
 func TestEachRecordDeletedUnreadIsCountedOnce(t *testing.T) {
-	for _, needsPlainTokens := range []bool{false, true} {
-		for _, count := range []int{1, 2, 100} {
-			withWindowTopic(t, 3, func(t *testing.T, w *windowTopic) {
-				for i := range 30 {
-					w.put(i%3, 10, "") // these trims look up no keys, so they would make each doubtful
-				}
-				w.read()
-				w.trim(1, 7)
-				w.trim(2, 3)
-				if needsPlainTokens {
-					require.NoError(t, w.d.Commit(w.ctx, whole(billing), w.done))
-					w.done = ""
-				}
-				read, skipped := 1, uint64(0)
-				for range 40 {
-					s, err := w.d.Next(w.ctx, alice, dispatch.CursorAsk{CursorScope: whole(billing), Done: w.done, MaxRecords: count, NeedsPlainTokens: needsPlainTokens})
-					require.NoError(t, err)
-					read += len(s.Records)
-					skipped += s.Skipped
-					w.done = s.Done.Token()
-					advance(60 * time.Millisecond)
-				}
-				require.Equal(t, []uint64{20, 10}, []uint64{uint64(read), skipped})
-				require.Equal(t, []record.Offset{10, 10, 10}, w.committed())
-			})
-		}
+	for _, count := range []int{1, 2, 100} {
+		withWindowTopic(t, 3, func(t *testing.T, w *windowTopic) {
+			for i := range 30 {
+				w.put(i%3, 10, "") // these trims look up no keys, so they would make each doubtful
+			}
+			w.read()
+			w.trim(1, 7)
+			w.trim(2, 3)
+			read, skipped := 1, uint64(0)
+			for range 40 {
+				s, err := w.d.Next(w.ctx, alice, dispatch.CursorAsk{CursorScope: whole(billing), Done: w.done, MaxRecords: count})
+				require.NoError(t, err)
+				read += len(s.Records)
+				skipped += s.Skipped
+				w.done = s.Done.Token()
+				advance(60 * time.Millisecond)
+			}
+			require.Equal(t, []uint64{20, 10}, []uint64{uint64(read), skipped})
+			require.Equal(t, []record.Offset{10, 10, 10}, w.committed())
+		})
 	}
 }
 

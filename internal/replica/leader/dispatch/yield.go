@@ -50,9 +50,9 @@ func (r *round) yieldRows() bool {
 }
 
 // lacksLeaseTime reports whether a queue with jobs has yet to begin the week after which it counts as abandoned. So it is
-// after an import, a promotion, and the switch to format 6.
+// after an import, a promotion, and a migration.
 func (t *term) lacksLeaseTime(c *machine.Consumer) bool {
-	if c.LeasedAt != 0 || t.topics.Format() < entry.Format6 {
+	if c.LeasedAt != 0 || t.topics.Format() < entry.Format6 { // tests of migrations write their old data with this code
 		return false
 	}
 	topic, _ := t.topics.Find(c.Topic)

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/logd-io/logd/internal/base/wait"
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/manifest"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/wire/record"
@@ -181,7 +180,7 @@ func (p *Packer) Unpurged(ctx context.Context, purge uint64) map[string]string {
 			reasons[id] = "does not respond; start it, or remove it and wipe its disk"
 		case s.Purged >= purge && kept[id].originals != "":
 			reasons[id] = originalsReason + kept[id].originals
-		case s.Purged >= purge && !hasLooked && p.Catalog.Format() >= entry.Format6: // a node of format 5 may not know the call
+		case s.Purged >= purge && !hasLooked:
 			reasons[id] = "has not listed its data directory"
 		case s.Purged >= purge:
 		case s.Failure != "":

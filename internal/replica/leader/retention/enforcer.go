@@ -74,9 +74,8 @@ type Enforcer struct {
 	// limitRounds counts the rounds of Run, and keeperRounds those of keepUnfinished, so that tests can wait for them.
 	limitRounds, keeperRounds atrest.Loop
 
-	followedAt atomic.Int64 // when this node was last seen not to lead, in unix ns
-	termMu     sync.Mutex
-	term       uint64 // of the last call of beginTerm; guarded by termMu
+	termMu sync.Mutex
+	term   uint64 // of the last call of beginTerm; guarded by termMu
 }
 
 // NewEnforcer returns an Enforcer with the given limits of the cluster.
@@ -114,7 +113,7 @@ func (e *Enforcer) LongestAge() time.Duration {
 // Run enforces the limits while the node leads, until ctx ends.
 func (e *Enforcer) Run(ctx context.Context, n lead.Node) {
 	l := leader{Enforcer: e, node: n}
-	e.noteFollowing()
+	e.starts.forgetDecisions()
 	var wg sync.WaitGroup
 	// Topics that spare jobs get their own goroutine. A plan of cuts may take seconds, and a topic that is full
 	// must begin to refuse produces sooner than that.
@@ -131,7 +130,7 @@ func (e *Enforcer) Run(ctx context.Context, n lead.Node) {
 		term, isLeader := n.Term()
 		if !isLeader {
 			byAge.reset(basis{})
-			e.noteFollowing()
+			e.starts.forgetDecisions()
 			e.limitRounds.End(true)
 			return
 		}

@@ -1,7 +1,6 @@
 package retention
 
 import (
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/wire/record"
 )
@@ -34,21 +33,6 @@ func (l leader) beginTerm(term uint64) {
 // mayHaveReaders reports whether an earlier leader may have reported the start of t. That counts in an empty partition too, whose
 // next records the reader expects.
 func (l leader) mayHaveReaders(t *catalog.Topic) bool {
-	c := l.cfg.Catalog
-	if c.Format() >= entry.Format6 {
-		first, _ := c.Find(record.BaseTopic(t.Name)) // a topic that was deleted meanwhile has none
-		return first.HasReportedStart
-	}
-	// Format 5 does not tell, so each partition with records from before this term counts.
-	if !t.HasRecords() {
-		return false
-	}
-	appended, _, err := c.Records.AppendedBefore(t.Floor + 1)
-	return err != nil || appended <= l.followedAt.Load()
-}
-
-// noteFollowing notes that this node does not lead now.
-func (e *Enforcer) noteFollowing() {
-	e.followedAt.Store(e.cfg.Clock.Now().UnixNano())
-	e.starts.forgetDecisions()
+	first, _ := l.cfg.Catalog.Find(record.BaseTopic(t.Name)) // a topic that was deleted meanwhile has none
+	return first.HasReportedStart
 }

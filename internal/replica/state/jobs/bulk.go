@@ -74,16 +74,6 @@ func (t *contents) forget(letters record.Offset, budget int) (e Effect) {
 	return e
 }
 
-// JobOfLetter returns the offset of the dead job that has the given letter, if there is one.
-func (t *Table) JobOfLetter(letter record.Offset) (_ record.Offset, exists bool) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if j := t.withLetter(letter); j != nil {
-		return j.Offset, true
-	}
-	return 0, false
-}
-
 // DropLetter finishes the dead job that has the given letter, if there is one.
 func (t *Table) DropLetter(letter record.Offset) {
 	t.mu.Lock()

@@ -23,7 +23,6 @@ type Cursor struct {
 	Partitions []CursorPartition
 	// Epoch is the sum of the partitions' distinct epochs. A growth copies an epoch, and so keeps the sum. Any rewind changes it.
 	Epoch         uint64
-	Format        int
 	Index         uint64 // a node that has applied this entry has the same offsets, or later ones
 	IsUsedByGroup bool   // as in ConsumerView, in any partition
 }
@@ -96,7 +95,6 @@ func (cs *Consumers) fill(c *Cursor) error {
 	for _, epoch := range slices.Compact(epochs) {
 		c.Epoch += epoch
 	}
-	c.Format = cs.c.summary.Format
 	c.Index = cs.c.Version()
 	return nil
 }

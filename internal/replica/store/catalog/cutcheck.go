@@ -278,7 +278,7 @@ func (s *cutSearch) result() *entry.CutCheck {
 		if knownDoubtful.Union(doubtful) != knownDoubtful || knownRevived.Union(revived) != knownRevived {
 			check.Doubts = append(check.Doubts, entry.Doubts{
 				Partition: p.ID, DoubtfulBefore: doubtful.Before, DoubtfulOnly: doubtful.Only, RevivedBefore: revived.Before, RevivedOnly: revived.Only,
-				IsExact: s.doubtful[p.ID].allBefore == 0 && doubtful.RangeCount() < maxRanges && p.c.Format() >= entry.Format6,
+				IsExact: s.doubtful[p.ID].allBefore == 0 && doubtful.RangeCount() < maxRanges,
 			})
 		}
 	}
