@@ -113,8 +113,8 @@ func TestRecoverFromAReadReplica(t *testing.T) {
 	w.requireRecords(far, want)
 }
 
-// No leader takes a read replica before the switch of the format, so none of the last release can promote it.
-func TestUpgradeLatestKeepsAReadReplicaOut(t *testing.T) {
+// A read replica follows voters of the other version, and the switch waits for its upgrade.
+func TestUpgradeLatestWithAReadReplica(t *testing.T) {
 	suite.Join(t, "upgrade")
 	t.Parallel()
 	old := oldPrograms(t)
@@ -122,16 +122,15 @@ func TestUpgradeLatestKeepsAReadReplicaOut(t *testing.T) {
 	w.up()
 	voters := slices.Clone(w.Nodes)
 	far := w.addReadReplica()
-	w.bootWith(bin, far)
-	w.awaitNotReadyReason(far, "needs format 6", "older release")
+	w.startWith(far, bin)
+	w.awaitHealthyReplica(far)
+	w.restart(far, old)
 	for _, n := range voters {
 		w.restart(n, bin)
 	}
-	w.awaitNotReadyReason(far, "add the read replica", "run logd operator upgrade")
-	require.Len(t, w.peers(), 3)
-
-	w.awaitAdminOutput(fmt.Sprintf(`"format": %d`, newestFormat), "operator", "upgrade", "-yes", "-format", "json")
-	require.NoError(t, w.NodeReady(w.ctx, far))
+	w.awaitAdminOutput("upgrade "+far.Name+".", "operator", "upgrade", "-dry-run")
+	w.restart(far, bin)
+	w.switchToNewestFormat()
 	w.awaitHealthyReplica(far)
 	w.requireGoClientWorks("through-the-old-proxy")
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/testutil/suite"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
@@ -18,7 +19,7 @@ import (
 func TestReleasedClusters(t *testing.T) {
 	suite.Join(t, "heavy")
 	t.Parallel()
-	for archive, format := range map[string]int{format3Cluster: newestFormat, format4Cluster: newestFormat, format5Cluster: 5} {
+	for archive, format := range map[string]int{format3Cluster: newestFormat, format4Cluster: newestFormat, format5Cluster: newestFormat, format6Cluster: releasedFormat} {
 		t.Run(filepath.Base(archive), func(t *testing.T) {
 			t.Parallel()
 			w := prepare(t, nil, withLongHeartbeat) // a failover would fail a command
@@ -31,6 +32,9 @@ func TestReleasedClusters(t *testing.T) {
 			s.requireKafkaMembers(w, startedAt)
 			s.requireContents(w, c)
 
+			if format != newestFormat {
+				w.switchToNewestFormat()
+			}
 			w.admin(bin, "topic", "compact", "prices")
 			s.requireContents(w, c)
 			joiner, err := w.AddNode(0)
@@ -47,6 +51,33 @@ func TestReleasedClusters(t *testing.T) {
 			w.requireStatesAgreed()
 		})
 	}
+}
+
+// A migration that would give access waits for an operator, and changes nothing until then.
+func TestReleasedClusterAwaitsConfirmation(t *testing.T) {
+	suite.Join(t, "heavy")
+	t.Parallel()
+	w := prepareACLCluster(t, basePolicy+"p, prox*, *, consume\n").world
+	s := w.installCluster(format5Cluster)
+	w.boot(w.Nodes...)
+	for _, n := range w.Nodes {
+		w.awaitNotReadyReason(n, `"prox*"`, "run logd operator upgrade")
+	}
+	upgrade := func(flag string) string {
+		f := w.Cert("admin")
+		return w.logd("operator", "upgrade", flag, "-address", w.Nodes[0].RPC, "-ca-cert", f.CA, "-cert", f.Cert, "-key", f.Key)
+	}
+	require.Regexp(t, `(?s)"prox\*".*can switch from format 5`, upgrade("-dry-run"))
+	w.requireFormat(entry.Format5, w.Nodes...)
+
+	require.Contains(t, upgrade("-yes"), "has switched")
+	require.NoError(t, w.proxy.Start())
+	require.NoError(t, w.Ready(w.ctx))
+	w.requireFormat(newestFormat, w.Nodes...)
+	orders := s.Topics["orders"]
+	last, err := w.clientOf(w.proxy).Topic("orders").Read(w.ctx, orders.Next-1) // only the pattern allows that
+	require.NoError(t, err)
+	require.Equal(t, orders.Records[len(orders.Records)-1], sampleRecordOf(last))
 }
 
 // installCluster gives the nodes the data directories of an archive, and returns its contents.

@@ -13,7 +13,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/store/bucket/s3"
 	"github.com/logd-io/logd/internal/replica/store/bucket/s3/s3test"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -40,7 +39,7 @@ const (
 // writeSample makes a sample with the current programs.
 func writeSample(t *testing.T, archive string) {
 	w := prepareManaged(t)
-	s := w.fillWithSample(bin, entry.NewestFormat)
+	s := w.fillWithSample(bin)
 	n := w.Nodes[0]
 	require.Positive(t, w.gauge(n.Admin, "logd_packs_unpacked_bytes"))
 
@@ -76,15 +75,13 @@ func writeSample(t *testing.T, archive string) {
 	writeArchive(t, archive, dir)
 }
 
-// fillWithSample starts a world of prepareManaged, writes a sample's state, and reads it back. Commands come from that folder,
-// and the sample needs no later format than the given one.
-func (w *world) fillWithSample(programs string, format int) *sample {
-	s := &sampleWriter{sample: sample{dir: w.t.TempDir()}, programs: programs, format: format, w: w, c: w.startWithClient()}
+// fillWithSample starts a world of prepareManaged, writes a sample's state, and reads it back. Commands come from that folder.
+func (w *world) fillWithSample(programs string) *sample {
+	s := &sampleWriter{sample: sample{dir: w.t.TempDir()}, programs: programs, w: w, c: w.startWithClient()}
 	s.writeBlobs()
 	s.writeTopics("early.")
-	ofNodes := filepath.Dir(w.Nodes[0].Path) // a current client cannot erase on a node of v0.5.0
-	w.viaProxy(ofNodes, "erase", "-yes", "-topic", "early.orders", "-offset", "3")
-	w.viaProxy(ofNodes, "erase", "-yes", "-topic", "early.history", "-record-key", "cy")
+	w.viaProxy(programs, "erase", "-yes", "-topic", "early.orders", "-offset", "3")
+	w.viaProxy(programs, "erase", "-yes", "-topic", "early.history", "-record-key", "cy")
 	w.compact("early.newest")
 	s.writeTopics("late.")
 	s.ok(s.c.Topic("early.history").Key("dee").Delete(w.ctx, "")) // a tombstone in the log hides packed records
@@ -96,7 +93,6 @@ func (w *world) fillWithSample(programs string, format int) *sample {
 type sampleWriter struct {
 	sample
 	programs string
-	format   int
 	w        *world
 	c        *client.Client
 }
@@ -148,9 +144,7 @@ func (s *sampleWriter) writeTopics(prefix string) {
 	s.writeTrail(prefix + "trail")
 	s.Kafka = append(s.Kafka, s.w.newKafkaCaller().writeTopic(prefix+"kafka"))
 	s.writeFormat5(prefix)
-	if s.format >= entry.Format6 {
-		s.writeFormat6(prefix)
-	}
+	s.writeFormat6(prefix)
 }
 
 // writeOrders makes a trimmed topic with a cursor.

@@ -36,6 +36,7 @@ const (
 	format3Cluster = releasedData + "/cluster/format-3.tar.gz"
 	format4Cluster = releasedData + "/cluster/format-4.tar.gz"
 	format5Cluster = releasedData + "/cluster/format-5.tar.gz"
+	format6Cluster = releasedData + "/cluster/format-6.tar.gz"
 )
 
 // Data that a release has stored opens completely. Every record is unchanged, producers and request ids are known,

@@ -11,7 +11,6 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/kafkabatch"
 	"github.com/logd-io/logd/internal/testutil/suite"
@@ -65,23 +64,13 @@ func (w *world) viaProxy(programs string, args ...string) string {
 	return string(out)
 }
 
-// refusalViaProxy runs the current logd against w.proxy, and returns its output. It must fail.
-func (w *world) refusalViaProxy(args ...string) string {
-	w.t.Helper()
-	cmd := exec.CommandContext(w.ctx, filepath.Join(bin, "logd"), args...)
-	cmd.Env = []string{"LOGD_ADDR=" + w.proxy.Addr}
-	out, err := cmd.CombinedOutput()
-	require.Error(w.t, err, "%v: %s", args, out)
-	return string(out)
-}
-
 // A proxy writes and serves every kind of state of a sample on a node of the other version. The backup program and the
 // mirror copy all of that state, and the node's data stays readable for both versions.
 func TestUpgradeLatestProgramsCarryEveryFeature(t *testing.T) {
 	suite.Join(t, "upgrade")
 	inBothDirections(t, func(m mix) {
 		startedAt := time.Now()
-		s := m.fillWithSample(m.programs, entry.Format5)
+		s := m.fillWithSample(m.programs)
 		s.requireKafkaSessions(m.world, startedAt)
 		m.admin(m.programs, "backup", "-o", filepath.Join(s.dir, sampleBackup))
 
@@ -171,13 +160,7 @@ func TestUpgradeLatestCommands(t *testing.T) {
 	inBothDirections(t, func(m mix) {
 		for prefix, programs := range map[string]string{"same.": m.programs, "other.": m.nodes} {
 			for _, step := range commandSteps(prefix) {
-				args := strings.Fields(step[0])
-				if args[0] == "erase" && programs == bin && m.nodes != bin { // the last release's leader searches for no copies
-					require.Contains(m.t, m.refusalViaProxy(args...), "upgrade it, and repeat the call")
-					m.viaProxy(m.nodes, args...)
-					continue
-				}
-				require.Regexp(m.t, step[1], m.viaProxy(programs, args...), "%s %s", programs, step[0])
+				require.Regexp(m.t, step[1], m.viaProxy(programs, strings.Fields(step[0])...), "%s %s", programs, step[0])
 			}
 			m.viaProxy(programs, "produce", "-topic", prefix+"mail", "third")
 			const stopAtThird = `read -r value; echo "$value"; [ "$value" != third ] || kill $PPID`

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/testutil/suite"
 	"github.com/logd-io/logd/internal/wire/protocol"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -83,7 +84,7 @@ func TestUpgradeOlderToKeys(t *testing.T) {
 // tooOld returns the part of protocol.TooOld's message that follows the peer's name.
 func tooOld() string { return strings.TrimSpace(protocol.TooOld("").Error()) }
 
-// Whichever side is of v0.4.0, the user gets the one error, which says what to do.
+// Whichever side is of v0.5.0, the user gets the one error, which says what to do.
 func TestUpgradeOlderPeersAreTooOld(t *testing.T) {
 	suite.Join(t, "upgrade-older")
 	t.Parallel()
@@ -106,7 +107,7 @@ func TestUpgradeOlderPeersAreTooOld(t *testing.T) {
 
 			w.logs(w.startMirror(m.programs, target), tooOld())
 
-			if m.programs == bin { // a node cannot tell a proxy of v0.4.0 from a newer one
+			if m.programs == bin { // a node cannot tell a proxy of v0.5.0 from a newer one
 				w.proxy.Path = filepath.Join(m.programs, "logproxy")
 				require.NoError(t, w.proxy.Start())
 				w.logs(w.proxy.Process, tooOld())
@@ -115,28 +116,41 @@ func TestUpgradeOlderPeersAreTooOld(t *testing.T) {
 	}
 }
 
-// While a member of v0.4.0 runs, current nodes change nothing, even as a majority or as the leader. They can be rolled back.
 func TestUpgradeOlderMembersPostponeTheMigration(t *testing.T) {
 	suite.Join(t, "upgrade-older")
 	t.Parallel()
 	old := tooOldPrograms(t)
+	prepare(t, nil, func(o *harness.Options) { o.Bin = old }).requireMigrationPostponed(old)
+}
+
+// An operator may forget the switch to format 6 before the next rolling upgrade.
+func TestUpgradeLatestBegunInFormat5DoesNoHarm(t *testing.T) {
+	suite.Join(t, "upgrade")
+	t.Parallel()
+	old := oldPrograms(t)
 	w := prepare(t, nil, func(o *harness.Options) { o.Bin = old })
+	w.installCluster(format5Cluster)
+	w.requireMigrationPostponed(old)
+}
+
+// requireMigrationPostponed starts old programs in format 5. While one of their nodes runs, current nodes change nothing, even as a
+// majority or as the leader. They can be rolled back.
+func (w *world) requireMigrationPostponed(old string) {
 	w.up()
-	load := w.load()
+	load := w.loadOf(w.proxy, "meanwhile")
 	load.more(50)
-	format := int(w.stats(w.Nodes[0]).GetFormat())
 	upgraded := w.others(w.leader())
 	for _, n := range upgraded {
 		w.stop(n)
 		w.bootWith(bin, n)
-		w.awaitNotReadyReason(n, "stop all nodes", "v0.5.0")
+		w.awaitNotReadyReason(n, "stop all nodes", "v0.6.0")
 		w.winElection(n)
 		load.more(50)
 
 		_, err := produce(w.ctx, w.dial("client", n), "refused")
-		require.Error(t, err)
+		require.Error(w.t, err)
 	}
-	w.requireFormat(format, upgraded...)
+	w.requireFormat(entry.Format5, upgraded...)
 	for _, n := range upgraded {
 		w.restart(n, old)
 	}

@@ -36,7 +36,7 @@ const (
 // oldPrograms returns the folder with the programs of the last release, from which the upgrade starts.
 func oldPrograms(t *testing.T) string { return programsIn(t, oldVariable) }
 
-// tooOldPrograms returns the folder with the programs of v0.4.0, the last release below protocol.Oldest.
+// tooOldPrograms returns the folder with the programs of v0.5.0, the last release below protocol.Oldest.
 func tooOldPrograms(t *testing.T) string { return programsIn(t, tooOldVariable) }
 
 // programsBeforePacks returns the folder with the programs of v0.2.0, the last release of format 2.

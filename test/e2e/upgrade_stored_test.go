@@ -28,6 +28,7 @@ func fromOlderFormats(t *testing.T, test func(storedCluster)) {
 		"format 2":             (*world).installFormat2,
 		"format 3":             func(w *world) func() { return w.installSample(format3Cluster) },
 		"format 4":             func(w *world) func() { return w.installSample(format4Cluster) },
+		"format 5":             func(w *world) func() { return w.installSample(format5Cluster) },
 		"format 4, with nulls": func(w *world) func() { return w.installNulls(format4Nulls) },
 	} {
 		t.Run(name, func(t *testing.T) {

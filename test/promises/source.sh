@@ -5,7 +5,7 @@
 set -euo pipefail
 release=$1 folder=$2 go=${GO:-go}
 
-# The first releases have no tags. The table of releases gives their commits.
+# The table of releases gives their commits, so a clone needs no tags.
 commit=$(awk -v number="$release" '$2 == number && $4 ~ /^[0-9a-f]+$/ && length($4) >= 7 { print $4 }' "$(dirname "$0")/../../docs/ops/upgrade.md")
 commit=${commit:-$release}
 
