@@ -12,7 +12,7 @@ import (
 
 // Build identifies the program.
 type Build struct {
-	Version  string `json:"version"`            // a tag such as v0.5.0, or a number with the commit: v0.5.0+1a2b3c4d
+	Version  string `json:"version"`            // a tag such as v1.2.3, or a number with the commit: v1.2.3+1a2b3c4d
 	Revision string `json:"revision,omitempty"` // the commit, with "+dirty" if there were changes; empty: unknown
 	Go       string `json:"go"`
 }

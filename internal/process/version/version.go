@@ -1,5 +1,5 @@
-// Package version names a build of the programs. A tagged commit has its tag, such as v0.5.0. Any other build has
-// Number and its commit, such as v0.5.0+1a2b3c4d, so that two different builds in one cluster show different versions.
+// Package version names a build of the programs. A tagged commit has its tag, such as v1.2.3. Any other build has
+// Number and its commit, such as v1.2.3+1a2b3c4d, so that two different builds in one cluster show different versions.
 //
 // Versions are for people and alerts. Nodes and proxies compare protocol numbers, and never versions.
 //
