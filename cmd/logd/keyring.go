@@ -47,19 +47,10 @@ func keyringAction(fs *flag.FlagSet, env cli.Env, argCount int, call func(contex
 			return ring, nodes.AddTLSAdvice(connect, err)
 		})
 		if err != nil {
-			return explainOldNode(err)
+			return err
 		}
 		return showKeyring(env.Stdout, ring, *format)
 	}
-}
-
-// explainOldNode adds the remedy to the error of a node of v0.5.0. That node asks by gossip, and passes on the misleading
-// words with which newer members refuse it.
-func explainOldNode(err error) error {
-	if strings.Contains(err.Error(), "Keyring is empty (encryption not enabled)") {
-		return fmt.Errorf("this node is of v0.5.0, and upgraded members refuse its requests for keys: give -address of an upgraded node (%w)", err)
-	}
-	return err
 }
 
 // keyJSON is a gossip key as -format json writes it.

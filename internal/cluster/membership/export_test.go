@@ -2,6 +2,7 @@ package membership
 
 import (
 	"errors"
+	"maps"
 
 	"github.com/hashicorp/serf/serf"
 )
@@ -9,8 +10,13 @@ import (
 // SerfKeys returns Serf's key queries, which every member can send.
 func (g *Gossip) SerfKeys() *serf.KeyManager { return g.serf().KeyManager() }
 
-// OpenReleased is like Open, but the member treats gossip keys as v0.5.0 does.
-func OpenReleased(cfg Config) (*Gossip, error) { return open(cfg, switches{obeysKeyQueries: true}) }
+// ClaimToBeTooOld makes the member announce the tags of a release without key calls.
+func (g *Gossip) ClaimToBeTooOld() error {
+	tags := maps.Clone(g.serf().LocalMember().Tags)
+	delete(tags, tagKeyCalls)
+	tags[tagVersion] = "old"
+	return g.serf().SetTags(tags)
+}
 
 // OpenHeld is like Open, but the member reads no event from Serf until the caller calls the returned function, which it
 // must do.

@@ -120,7 +120,6 @@ type Gossip struct {
 // switches are the settings of a Gossip that only tests change.
 type switches struct {
 	held            <-chan struct{} // pump waits until it is closed; nil: it does not wait
-	obeysKeyQueries bool            // the member treats gossip keys as v0.5.0 does, until its tags change
 }
 
 // Open binds the address and begins to respond to gossip. It contacts no other member: Join does, and

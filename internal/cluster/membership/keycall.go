@@ -11,6 +11,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/hashicorp/serf/serf"
+
+	"github.com/logd-io/logd/internal/wire/protocol"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
@@ -41,12 +44,16 @@ type keyResponse struct {
 	Error string   `json:"error,omitempty"`
 }
 
-// callKeys sends a request to the member at addr, and returns the ids of its keys.
-func (g *Gossip) callKeys(addr string, req keyRequest) ([]string, error) {
+// callKeys sends a request to a member, and returns the ids of its keys.
+func (g *Gossip) callKeys(m *serf.Member, req keyRequest) ([]string, error) {
+	if m.Tags[tagKeyCalls] == "" {
+		// Such a member knows only Serf's key queries, which every holder of the present key can read.
+		return nil, protocol.TooOld("this member")
+	}
 	if g.tls == nil {
 		return nil, errors.New("this member has no certificate")
 	}
-	raw, err := g.transport.DialTimeout(addr, keyCallTimeout)
+	raw, err := g.transport.DialTimeout(gossipAddr(m), keyCallTimeout)
 	if err != nil {
 		return nil, err
 	}

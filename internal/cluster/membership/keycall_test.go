@@ -9,27 +9,19 @@ import (
 	"encoding/base64"
 	"errors"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/hashicorp/serf/serf"
 	"github.com/stretchr/testify/require"
 
+	"github.com/logd-io/logd/internal/wire/protocol"
 	"github.com/logd-io/logd/internal/cluster/membership"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/tlstest"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
-
-// startReleased runs a member that treats gossip keys as v0.5.0 does.
-func startReleased(t *testing.T, id string, role membership.Role, join string) *testMember {
-	t.Helper()
-	cfg := config(id, role)
-	cfg.RetryJoin = []string{join}
-	g, err := membership.OpenReleased(cfg)
-	require.NoError(t, err)
-	return run(t, g)
-}
 
 func rotate(t *testing.T, node *testMember) {
 	t.Helper()
@@ -49,7 +41,7 @@ func TestTheGossipKeyDoesNotSufficeToChangeKeys(t *testing.T) {
 	conf.OtherKeys = [][]byte{newKey}
 	conf.Logger = log.logger()
 	node := start(t, conf)
-	sidecar := startReleased(t, "p1", membership.RoleProxy, node.Addr())
+	sidecar := start(t, certified(t, ca, "p1", membership.RoleProxy, node.Addr()))
 	awaitMembers(t, sidecar, "n1:alive", "p1:alive")
 
 	third := []byte("another-key-16by")
@@ -69,7 +61,6 @@ func TestTheGossipKeyDoesNotSufficeToChangeKeys(t *testing.T) {
 		})
 		require.Equal(t, [][]byte{key, newKey}, node.Keys(), name)
 	}
-	require.Contains(t, sidecar.Keys(), third, "a member of v0.5.0 obeys such a query")
 	require.NoFileExists(t, conf.KeyringPath)
 	require.True(t, log.has("refused a key query"))
 	require.False(t, log.has("encryption not enabled"))
@@ -140,23 +131,31 @@ func TestARevokedSidecarGetsNoKeyAndCannotHoldUpARotation(t *testing.T) {
 	require.Equal(t, [][]byte{key}, revoked.Keys())
 }
 
-func TestKeysAreRotatedDuringAnUpgrade(t *testing.T) {
+// A revoked sidecar could otherwise get the new key by claiming to be old.
+func TestAMemberThatClaimsToBeTooOldGetsNoKey(t *testing.T) {
 	t.Parallel()
-	n1, n2, p1, _ := startEncryptedCluster(t, tlstest.NewCA(t, "test"))
-	n3 := startReleased(t, "n3", membership.RoleStorage, n1.Addr())
-	p2 := startReleased(t, "p2", membership.RoleProxy, n1.Addr())
-	awaitMembers(t, n1, "n1:alive", "n2:alive", "n3:alive", "p1:alive", "p2:alive")
-	rotate(t, n1)
-	for _, member := range []*testMember{n1, n2, n3, p1, p2} {
-		require.Equal(t, [][]byte{newKey}, member.Keys())
-	}
+	ca := tlstest.NewCA(t, "test")
+	node := start(t, certified(t, ca, "n1", membership.RoleStorage))
+	var log logBuffer
+	conf := certified(t, ca, "p1", membership.RoleProxy, node.Addr())
+	conf.Logger = log.logger()
+	old := start(t, conf)
+	awaitMembers(t, node, "n1:alive", "p1:alive")
+	require.NoError(t, old.ClaimToBeTooOld())
+	testutil.Eventually(t, timeout, func() error {
+		if !slices.ContainsFunc(node.Members(), func(m membership.Member) bool { return m.Version == "old" }) {
+			return errors.New("n1 has not heard the claim")
+		}
+		return nil
+	})
 
-	// A member that gets no UDP stays alive over TCP, but one of v0.5.0 misses the queries.
-	p2.DropPackets(true)
-	ring, err := n1.Keyring()
+	_, err := node.InstallKey(newKey)
+	requireRefused(t, err, "p1: "+protocol.TooOld("this member").Error())
+	ring, err := node.UseKey(membership.KeyID(newKey), true)
 	require.NoError(t, err)
-	require.Contains(t, ring.Skipped(), "p2")
-	require.NotContains(t, ring.Skipped(), "n1")
+	require.Equal(t, []string{"p1"}, ring.Skipped())
+	require.Equal(t, [][]byte{key}, old.Keys())
+	require.False(t, log.has("key query"), "no key has travelled by gossip")
 }
 
 func TestAKeyThatCannotBeSavedIsNotTaken(t *testing.T) {

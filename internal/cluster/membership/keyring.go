@@ -88,7 +88,6 @@ func openKeyring(cfg Config, logger hclog.Logger) (*memberlist.Keyring, error) {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 	case err != nil:
-		// A power loss under v0.5.0 can do this: it did not write the file atomically.
 		logger.Error("gossip keyring cannot be read; using the configured keys", "file", cfg.KeyringPath, "err", err)
 	case len(saved) > 0:
 		for _, k := range keys {
@@ -286,12 +285,9 @@ func (g *Gossip) askAll(req keyRequest) Keyring {
 	}
 	var ring Keyring
 	var called []serf.Member
-	var queried []string
 	for _, m := range g.serf().Members() {
 		switch role := Role(m.Tags[tagRole]); {
 		case m.Name == g.id:
-		case m.Status == serf.StatusAlive && m.Tags[tagKeyCalls] == "":
-			queried = append(queried, m.Name)
 		case m.Status == serf.StatusAlive:
 			called = append(called, m)
 		case m.Status != serf.StatusFailed:
@@ -309,15 +305,14 @@ func (g *Gossip) askAll(req keyRequest) Keyring {
 	calls.SetLimit(maxKeyCalls)
 	for i, m := range called {
 		calls.Go(func() error {
-			ids, err := g.callKeys(gossipAddr(&m), req)
+			ids, err := g.callKeys(&m, req)
 			results[i] = memberKeys{m.Name, ids, err}
 			return nil
 		})
 	}
 	ids, err := g.applyToOwnKeys(req)
-	others := append(g.queryKeys(queried, req), memberKeys{g.id, ids, err})
 	_ = calls.Wait() // results has the errors
-	ring.count(append(results, others...))
+	ring.count(append(results, memberKeys{g.id, ids, err}))
 	return ring
 }
 

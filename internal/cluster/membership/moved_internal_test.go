@@ -29,11 +29,3 @@ func TestANodeKnowsFromItsSnapshotThatItHasMoved(t *testing.T) {
 		require.Equal(t, want, moved, id)
 	}
 }
-
-// The commands that change keys make three attempts, which have to fit into their timeout.
-func TestTheTimeoutOfAQueryDoesNotDependOnTheRateOfGossip(t *testing.T) {
-	for _, role := range []Role{RoleStorage, RoleProxy} {
-		c := new(Gossip).serfConfig(Config{Role: role}, nil, nil, hostPort{}, 0)
-		require.Equal(t, 2*time.Second, time.Duration(c.QueryTimeoutMult)*c.MemberlistConfig.GossipInterval, role)
-	}
-}

@@ -47,7 +47,7 @@ func (p *pacedWriter) Write(line []byte) (int, error) {
 		return len(line), nil
 	}
 	if isKeyQuery(line) {
-		if _, err := p.Write([]byte("[WARN] memberlist: refused a key query by gossip; only logd keyring, sent to an upgraded node, reads or changes the keys\n")); err != nil {
+		if _, err := p.Write([]byte("[WARN] memberlist: refused a key query by gossip; only logd keyring reads or changes the keys\n")); err != nil {
 			return 0, err
 		}
 		return len(line), nil

@@ -66,9 +66,6 @@ func (g *Gossip) startSerf(addr hostPort) error {
 	if err != nil {
 		return err
 	}
-	if g.switches.obeysKeyQueries {
-		delete(tags, tagKeyCalls)
-	}
 	conf := g.configure(tags, addr)
 	ready := make(chan struct{})
 	defer close(ready) // no query may arrive while Serf can reach the keyring
@@ -77,9 +74,7 @@ func (g *Gossip) startSerf(addr hostPort) error {
 	if err != nil {
 		return err
 	}
-	if !g.switches.obeysKeyQueries {
-		hideKeyring(conf)
-	}
+	hideKeyring(conf)
 	g.current.Store(&instance{Serf: s, addr: addr, announced: want})
 	wait.Wake(g.retag) // a change in the meantime went to the former instance
 	return nil

@@ -12,10 +12,6 @@ import (
 // doubling adds that time once more. If UDP is blocked, news spreads only this way (watchUDP).
 const ExchangeInterval = 10 * time.Second
 
-// queryTimeout is how long a query for the gossip keys of v0.5.0's members waits for responses. Above nine members, each power of ten adds
-// that time once more.
-const queryTimeout = 2 * time.Second
-
 // serfConfig returns Serf's LAN profile, with faster probes for nodes and slower gossip for proxies. Members learn of a
 // node's change in about a fifth of a second, and of its failure in two to three seconds.
 func (g *Gossip) serfConfig(cfg Config, tags map[string]string, std *log.Logger, adv hostPort, port int) *serf.Config {
@@ -63,7 +59,6 @@ func (g *Gossip) serfConfig(cfg Config, tags map[string]string, std *log.Logger,
 	ml.EnableCompression = false // it allocates 64 KiB for each packet; members read both forms
 	ml.Label = cfg.Label
 	ml.Keyring = g.ring
-	c.QueryTimeoutMult = int(queryTimeout / ml.GossipInterval)
 	c.MemberlistConfig = ml
 	return c
 }

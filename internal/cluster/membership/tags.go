@@ -33,7 +33,7 @@ const (
 	tagVersion  = "ver"
 	tagCluster  = "id"
 	tagPolicy   = "acl"
-	tagKeyCalls = "k" // the member takes its gossip keys by the calls of keycall.go
+	tagKeyCalls = "k" // the member takes its gossip keys by the calls of keycall.go; any other is too old
 )
 
 // TagsBytes is the limit of a member's encoded tags. Memberlist panics above it, so encodeTags
