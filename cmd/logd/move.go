@@ -12,7 +12,7 @@ import (
 )
 
 // previewMove fixes the offsets of a trim, a purge or a rewind, so that the command does what the user confirms. The preview is nil
-// unless the command will ask, and if the leader is too old to count.
+// unless the command will ask.
 func previewMove(ctx context.Context, connect *cli.Connect, move *jobrange.Move, at syntax.Start, willAsk bool) (preview *logv1.MovePreview, err error) {
 	err = connect.ToLeader(ctx, func(ctx context.Context, leader *client.Client) error {
 		if !willAsk {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/logd-io/logd/internal/clients/cli"
@@ -60,7 +61,8 @@ func (c topicCall) trim(ctx context.Context, args []string, before string, ask b
 		return err
 	}
 	isPartOfKeys := t.GetPartitions() > 1 && !topiclist.IsSum(t) && t.GetKeys() != logv1.KeyMode_KEY_MODE_UNSPECIFIED
-	if isPartOfKeys && move.TrimRequest().GetBefore() > t.GetLowest() {
+	deletes := func(before uint64) bool { return before > t.GetLowest() }
+	if isPartOfKeys && (deletes(move.TrimRequest().GetBefore()) || slices.ContainsFunc(move.Offsets, deletes)) {
 		warnf(c.env)("if this trim deletes a key's newest value and another partition has an older value, that value "+
 			"becomes doubtful. Reading it by the name %[1]s then gets PARTITIONED, until you write or delete its key again. "+
 			"'logd key list -topic %[1]s' names such keys", record.BaseTopic(t.GetName()))

@@ -37,7 +37,7 @@ func From(err error) (info Info, ok bool) {
 				info.Reason = Reason(d.GetReason())
 				info.Metadata = d.GetMetadata()
 				ok = true
-				// A node of v0.5.0 sends this reason as INVALID: see AsInvalid.
+				// RequestIDReused.AsInvalid sends this reason as INVALID.
 				if newer := Reason(info.Metadata[KeyReason]); newer == ReasonRequestIDReused {
 					info.Reason = newer
 				}

@@ -14,8 +14,8 @@ type Raise struct {
 	Lowest uint64 `json:"lowest"`
 }
 
-// raiseSince returns the first raise of a topic's period since a digest. If the topic has not noted it, as in
-// format 5, the time is that of the call, and isNoted is false.
+// raiseSince returns the first raise of a topic's period since a digest. If the topic has not noted it, as before
+// format 6, the time is that of the call, and isNoted is false.
 func raiseSince(last *Header, t *logv1.Topic) (_ Raise, isNoted bool) {
 	r := Raise{Time: time.Now().UTC(), Lowest: t.GetLowest()}
 	for _, noted := range t.GetAgeRaises() {

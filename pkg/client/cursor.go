@@ -216,7 +216,6 @@ func (c *Cursor) stream(ctx context.Context, done string, opt FollowOptions, fn 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	isExclusive := opt.Exclusive || opt.TakeOver || opt.TakeOverAfter != 0
-	// With with_holes, a stream would also need all_partitions, which the servers of v0.5.0 refuse beside a cursor.
 	stream, err := c.client.topics.ConsumeStream(ctx, &logv1.TopicConsumeRequest{
 		Topic: c.topic, Cursor: c.name, Done: done, Exclusive: isExclusive, TakeOver: opt.TakeOver, TakeOverAfterMs: millis(opt.TakeOverAfter),
 		WithTimes: c.withTimes, WithBatches: true, WithLargeBatches: true,

@@ -3,9 +3,7 @@ package client
 import (
 	"cmp"
 	"context"
-	"errors"
 	"sync"
-	"time"
 
 	"golang.org/x/sync/semaphore"
 	"google.golang.org/protobuf/proto"
@@ -65,12 +63,6 @@ func (r *batchReader) run(ctx context.Context) error {
 	for {
 		r.failure = nil
 		err := r.readStream(ctx, backoff.Reset)
-		if r.failure == nil && apierr.ReasonOf(err) == apierr.ReasonPartitioned {
-			if err := r.readSingly(ctx); !errors.Is(err, errTryStream) {
-				return err
-			}
-			continue
-		}
 		isFinal := r.failure != nil || !retryPredicate(r.hadRecords)(err)
 		if isFinal && !c.isMoved(err) {
 			return cmp.Or(r.failure, ctx.Err(), err)
@@ -85,20 +77,6 @@ func (r *batchReader) run(ctx context.Context) error {
 			}
 		}
 	}
-}
-
-var errTryStream = errors.New("try a stream again")
-
-// readSingly serves the upgrade from v0.5.0, whose servers cannot stream several partitions. It passes batches of one
-// record to fn, and returns errTryStream after a minute.
-func (r *batchReader) readSingly(ctx context.Context) error {
-	start := time.Now()
-	return r.cursor.Each(ctx, func(res *logv1.ConsumeResponse) error {
-		if time.Since(start) > time.Minute {
-			return errTryStream
-		}
-		return r.fn(r.firstBatch([]*logv1.ConsumeResponse{res}))
-	})
 }
 
 const (

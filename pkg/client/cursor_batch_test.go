@@ -7,7 +7,6 @@ import (
 	"slices"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -149,25 +148,5 @@ func TestEachBatchOwnsTheCursorUntilItsLastCommit(t *testing.T) {
 		close(proceed)
 		s.wantDone("a", &logv1.CommitResponse{})
 		require.ErrorIs(s, <-s.ended, context.Canceled)
-	})
-}
-
-func TestEachBatchReadsSingleRecordsUntilTheServerStreamsPartitions(t *testing.T) {
-	withFixture(t, func(s *fixture) {
-		var got []string
-		go func() {
-			s.ended <- s.client.Topic("t").Cursor("c").EachBatch(s.ctx, 9, func(b client.Batch) error {
-				got = append(got, fmt.Sprint(b.Partition, b.Done))
-				time.Sleep(2 * time.Minute)
-				return nil
-			})
-		}()
-		s.respond(apierr.Partitioned{Topic: "t", Partitions: 2})
-		s.wantDone("", &logv1.ConsumeResponse{Record: &logv1.Record{}, Partition: new(uint32(1)), Done: "a"})
-		s.wantDone("a", withDone("b"))
-		s.wantDone("a", &logv1.CommitResponse{})
-		require.True(s, s.respond(apierr.PermissionDenied{}).(*logv1.TopicConsumeRequest).GetExclusive())
-		require.Error(s, <-s.ended)
-		require.Equal(s, []string{"1a"}, got)
 	})
 }

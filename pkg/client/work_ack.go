@@ -121,8 +121,6 @@ func (p *pool) retry(ctx context.Context, o outcome) error {
 	req.Crashed = errors.Is(o.err, ErrCrashed)
 	if p.opt.Backoff != 0 {
 		req.DelayMs = new(longMillis(p.opt.delay(o.attempt)))
-	} else { // a leader of v0.5.0 would otherwise retry at once
-		req.DefaultDelayMs = longMillis(record.QueueConfig{}.RetryDelay(int(o.attempt)))
 	}
 	return p.report(ctx, o, func(ctx context.Context) (*logv1.AckResponse, error) { return q.client.jobs.Retry(ctx, req) })
 }

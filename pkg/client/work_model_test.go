@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	wire "github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/client"
 )
@@ -96,7 +97,7 @@ func (m *model) respond(req any) any {
 		if m.failures[offset] == 5 {
 			m.dead++
 		} else {
-			m.delayed = append(m.delayed, delayedJob{offset, time.Now().Add(time.Duration(req.GetDefaultDelayMs()) * time.Millisecond)})
+			m.delayed = append(m.delayed, delayedJob{offset, time.Now().Add(wire.QueueConfig{}.RetryDelay(int(m.failures[offset])))})
 			slices.SortFunc(m.delayed, func(a, b delayedJob) int { return a.due.Compare(b.due) })
 		}
 		return &logv1.AckResponse{}

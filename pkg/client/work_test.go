@@ -31,11 +31,10 @@ func TestWorkRepeatsAReceiveWithItsNameAndBacksOff(t *testing.T) {
 		for _, with := range []any{nil, apierr.TopicNotFound{}, apierr.ConsumerLimit{Limit: "creations_per_minute"}, &logv1.ReceiveResponse{}} {
 			require.Equal(s, name, s.respond(with).(*logv1.ReceiveRequest).GetWorker())
 		}
-		for attempt, ms := range map[uint32]uint32{1: 4000, 3: 400000, 255: 3600000} {
+		for _, attempt := range []uint32{1, 3, 255} {
 			s.respond(delivery("r", attempt))
 			first := accept[logv1.RetryRequest](s)
-			require.Nil(s, first.DelayMs, "the queue's backoff goes first")
-			require.EqualValues(s, ms, first.GetDefaultDelayMs())
+			require.Nil(s, first.DelayMs, "the queue's backoff applies")
 			require.Equal(s, "bad ?", first.GetReason())
 		}
 		s.respond(apierr.QueueNotFound{})

@@ -12,7 +12,6 @@ import (
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/tlstest"
 	"github.com/logd-io/logd/internal/wire/lineage"
-	"github.com/logd-io/logd/internal/wire/protocol"
 )
 
 func TestARestartMovesAProxyOnlyToAClusterThatContinuesItsOwn(t *testing.T) {
@@ -32,7 +31,7 @@ func TestARestartMovesAProxyOnlyToAClusterThatContinuesItsOwn(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			ca := tlstest.NewCA(t, cluster)
 			n := startNode(t, ca)
-			n.updateView(func() { n.cluster, n.linked, n.protocol = tc.cluster, tc.linked, protocol.Current })
+			n.updateView(func() { n.cluster, n.linked = tc.cluster, tc.linked })
 			c := conf(t, ca, n)
 			c.DataDir, c.ClusterID = t.TempDir(), tc.pinned
 			require.NoError(t, os.WriteFile(filepath.Join(c.DataDir, "cluster"), []byte(uuid+"\n"), 0o600))
@@ -54,7 +53,7 @@ func TestLivenessFailsOnlyForAClusterThatContinuesOurs(t *testing.T) {
 		t.Run(http.StatusText(want), func(t *testing.T) {
 			n, r, _ := startAndDial(t)
 			r.awaitReadiness(t, true, "")
-			n.updateView(func() { n.cluster, n.protocol = another, protocol.Current })
+			n.updateView(func() { n.cluster = another })
 			r.awaitReadiness(t, false, another)
 			testutil.Eventually(t, bound, func() error {
 				if code, body := get(t, r.AdminAddr(), "/healthz"); code != want {

@@ -48,13 +48,12 @@ type node struct {
 	id, addr    string
 	absentPeers []*nodev1.Peer // extra peers that its view lists; set before a proxy connects
 
-	mu       sync.Mutex
-	leader   string   // guarded by mu
-	cluster  string   // guarded by mu
-	next     uint64   // guarded by mu
-	format   uint32   // guarded by mu
-	protocol uint32   // guarded by mu
-	linked   []string // guarded by mu
+	mu      sync.Mutex
+	leader  string   // guarded by mu
+	cluster string   // guarded by mu
+	next    uint64   // guarded by mu
+	format  uint32   // guarded by mu
+	linked  []string // guarded by mu
 
 	endless atomic.Bool // FetchTopicStream sends large records as long as the caller reads them
 
@@ -103,11 +102,11 @@ func (n *node) WatchCluster(_ *nodev1.WatchClusterRequest, s grpc.ServerStreamin
 	for {
 		n.mu.Lock()
 		leader, cluster, next, format := n.leader, n.cluster, n.next, n.format
-		number, linked := n.protocol, n.linked
+		linked := n.linked
 		n.mu.Unlock()
 		if err := s.Send(&nodev1.ClusterView{
 			ClusterId: cluster, Term: 1, LeaderId: leader, NodeId: n.id, Ready: cluster != "", Visible: next,
-			Format: format, OffsetsArePositions: true, Protocol: number, LinkedClusterIds: linked,
+			Format: format, OffsetsArePositions: true, Protocol: protocol.Oldest, LinkedClusterIds: linked,
 			Peers: append([]*nodev1.Peer{{Id: n.id, RpcAddr: n.addr, Voter: true}}, n.absentPeers...),
 		}); err != nil {
 			return err

@@ -122,9 +122,6 @@ func (p *cursorPrinter) printAndCommit(ctx context.Context) error {
 			}
 			return err
 		})
-		if apierr.ReasonOf(err) == apierr.ReasonPartitioned {
-			err = p.printSingly(printCtx)
-		}
 		stop(err)
 	})
 	stop(p.commitLoop(printCtx))
@@ -138,19 +135,6 @@ func (p *cursorPrinter) printAndCommit(ctx context.Context) error {
 		return errors.Join(cause, err)
 	}
 	return cmp.Or(err, cause)
-}
-
-// printSingly serves the upgrade from v0.5.0, whose servers cannot stream several partitions.
-func (p *cursorPrinter) printSingly(ctx context.Context) error {
-	if err := p.commitAll(ctx); err != nil { // Each begins at the last commit
-		return err
-	}
-	return p.cursor.Each(ctx, func(res *logv1.ConsumeResponse) error {
-		if err := p.print(ctx, res); err != nil {
-			return err
-		}
-		return p.commitAll(ctx) // Each would commit a line that is still in the pipe
-	})
 }
 
 // errEnd ends the reading after the last record to print.

@@ -157,22 +157,17 @@ func (l *KeyList) sortForLookUp(keys []string) []string {
 func (l *KeyList) lookUp(ctx context.Context, topic *client.Topic, keys []string) error {
 	const maxKeysPerCall = 1000
 	keys = l.sortForLookUp(keys)
-	count := maxKeysPerCall
 	for len(keys) > 0 {
-		count = min(count, len(keys), maxKeysPerCall)
-		results, _, err := topic.Keys(keys[:count]...).Find(ctx)
+		results, _, err := topic.Keys(keys[:min(len(keys), maxKeysPerCall)]...).Find(ctx)
 		switch {
 		case err == nil:
 			for i, found := range results {
 				l.relocate(keys[i], found)
 			}
 			keys = keys[len(results):]
-			count *= 2
 		case apierr.ReasonOf(err) != apierr.ReasonPartitioned:
 			return err
-		case count > 1:
-			count /= 2 // a node of protocol 5 fails the whole call for any doubtful key
-		default:
+		default: // a page ends before a doubtful key, so this is the first
 			l.doubt(keys[0])
 			keys = keys[1:]
 		}

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/logd-io/logd/internal/wire/offsets"
+	"github.com/logd-io/logd/internal/wire/protocol"
 	"github.com/logd-io/logd/internal/wire/recorderr"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -64,8 +65,8 @@ func (c *Cluster) Erase(ctx context.Context, s Selection) (*Result, error) {
 func (c *Cluster) Preview(ctx context.Context, s Selection) (*Result, error) {
 	return c.search(ctx, s, func(ctx context.Context, req *logv1.EraseRequest) (*logv1.EraseResponse, error) {
 		resp, err := c.topics().GetErasure(ctx, &logv1.GetErasureRequest{Preview: req}, anySize)
-		if info, _ := apierr.From(err); info.Metadata[apierr.KeyField] == "erasure_id" { // a server of v0.5.0 knows no preview
-			return nil, nil
+		if info, _ := apierr.From(err); info.Metadata[apierr.KeyField] == "erasure_id" { // it knows no preview
+			return nil, protocol.TooOld("the server")
 		}
 		return resp.GetPreview(), err
 	})
@@ -93,8 +94,8 @@ func (c *Cluster) search(ctx context.Context, s Selection, send searchCall) (*Re
 		if err != nil {
 			return nil, err
 		}
-		if err := offsets.CheckSearched(resp); err != nil {
-			return nil, err
+		if len(resp.GetTopics()) == 0 { // it has ignored the keys and left the copies, but reports a success
+			return nil, protocol.TooOld("the server")
 		}
 		result.add(resp)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/logd-io/logd/internal/base/syntax"
+	"github.com/logd-io/logd/internal/wire/protocol"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 
@@ -28,11 +29,9 @@ type Move struct {
 	TopicID uint64   // a trim fails unless the topic has it; 0: any
 	Offsets []uint64 // one for each partition
 	Offset  *uint64  // in place of Offsets, for one partition. The leader refuses it outside the partition
-	time    *int64   // in place of both, for a leader of v0.5.0
 }
 
-// Preview fixes the offsets of m at a point, and returns what m would do there. The response has no preview if the leader is too
-// old to count.
+// Preview fixes the offsets of m at a point, and returns what m would do there.
 func (m *Move) Preview(ctx context.Context, call Call, at syntax.Start) (*logv1.TopicOffsetsResponse, error) {
 	return m.ask(ctx, call, at, true)
 }
@@ -51,18 +50,14 @@ func (m *Move) ask(ctx context.Context, call Call, at syntax.Start, withCounts b
 	req := &logv1.TopicOffsetsRequest{Topic: m.Topic, Preview: m.request(at)}
 	req.Preview.WithoutCounts = !withCounts
 	resp := new(logv1.TopicOffsetsResponse)
-	err := call(ctx, logv1.Jobs_GetOffsets_FullMethodName, req, resp)
-	if NeedsTime(err, at) && m.Kind != Trim {
-		return resp, m.locateTimeV5(ctx, call, at)
-	}
-	if err != nil {
+	if err := call(ctx, logv1.Jobs_GetOffsets_FullMethodName, req, resp); err != nil {
 		return nil, err
+	}
+	if resp.GetPreview() == nil { // without offsets, a purge would cancel all jobs
+		return nil, protocol.TooOld("the server")
 	}
 	if m.TopicID == 0 {
 		m.TopicID = resp.GetTopicId()
-	}
-	if resp.GetPreview() == nil {
-		return resp, m.locateOffsetV5(ctx, call, at)
 	}
 	m.Offsets = resp.GetPreview().GetOffsets()
 	return resp, nil
@@ -93,38 +88,29 @@ func (m *Move) request(at syntax.Start) *logv1.MoveRequest {
 	return req
 }
 
-// first returns the plain offset of a request. A leader of v0.5.0 ignores Offsets, and without this one it would purge or rewind
-// everything. With it, that leader moves a single partition rightly, and refuses several.
-func (m *Move) first() *uint64 {
-	if len(m.Offsets) > 0 {
-		return &m.Offsets[0]
+func (m *Move) offsetOrZero() uint64 {
+	if m.Offset == nil {
+		return 0
 	}
-	return m.Offset
-}
-
-func (m *Move) firstOrZero() uint64 {
-	if first := m.first(); first != nil {
-		return *first
-	}
-	return 0
+	return *m.Offset
 }
 
 // TrimRequest returns the request that makes a Trim.
 func (m *Move) TrimRequest() *logv1.TrimTopicRequest {
-	return &logv1.TrimTopicRequest{Topic: m.Topic, TopicId: m.TopicID, Before: m.firstOrZero(), Offsets: m.Offsets}
+	return &logv1.TrimTopicRequest{Topic: m.Topic, TopicId: m.TopicID, Before: m.offsetOrZero(), Offsets: m.Offsets}
 }
 
 // CursorRequest returns the request that makes a CursorRewind.
 func (m *Move) CursorRequest() *logv1.RewindCursorRequest {
-	return &logv1.RewindCursorRequest{Topic: m.Topic, Cursor: m.Name, Offset: m.firstOrZero(), Time: m.time, Offsets: m.Offsets}
+	return &logv1.RewindCursorRequest{Topic: m.Topic, Cursor: m.Name, Offset: m.offsetOrZero(), Offsets: m.Offsets}
 }
 
 // QueueRequest returns the request that makes a QueueRewind.
 func (m *Move) QueueRequest() *logv1.RewindQueueRequest {
-	return &logv1.RewindQueueRequest{Topic: m.Topic, Queue: m.Name, Offset: m.first(), Time: m.time, Offsets: m.Offsets}
+	return &logv1.RewindQueueRequest{Topic: m.Topic, Queue: m.Name, Offset: m.Offset, Offsets: m.Offsets}
 }
 
 // PurgeRequest returns the request that makes a Purge.
 func (m *Move) PurgeRequest() *logv1.PurgeQueueRequest {
-	return &logv1.PurgeQueueRequest{Topic: m.Topic, Queue: m.Name, Before: m.first(), Time: m.time, Offsets: m.Offsets}
+	return &logv1.PurgeQueueRequest{Topic: m.Topic, Queue: m.Name, Before: m.Offset, Offsets: m.Offsets}
 }

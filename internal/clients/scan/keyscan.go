@@ -125,7 +125,7 @@ type Bookmark struct {
 	Rest      *Span // nil: the partition is unread
 }
 
-// bookmarkSuffix is as in v0.5.0, so that a list goes on across the upgrade of its proxy.
+// bookmarkSuffix must not change, so that a list goes on across the upgrade of its proxy.
 const bookmarkSuffix = "-last"
 
 // narrow returns the query for what remains of b's partition.

@@ -102,11 +102,8 @@ func Open(ctx context.Context, src Source, q Query) (*Scan, error) {
 	stable := got.Stable
 	first := apiconf.OffsetOf(q.From, got)
 	end := RangeEnd(got)
-	switch {
-	case q.From == syntax.Start{FromEnd: true}: // the caller wants only new records
+	if q.From == (syntax.Start{FromEnd: true}) { // the caller wants only new records
 		end = first
-	case first > end && got.RangeEnd == nil: // a node of v0.5.0 does not tell what follows the open record
-		end = topic.Next
 	}
 	next := until.Resolve(topic.First, end, 0)
 	if !until.Time.IsZero() || until.Last > 0 {
@@ -168,10 +165,9 @@ func offsetsFor(ctx context.Context, src Source, at syntax.Start) (*logv1.TopicO
 	return got, nil
 }
 
-// RangeEnd returns the offset at which a range of a whole partition ends, as the node has decided it. A node of v0.5.0 reports only
-// the stable offset.
+// RangeEnd returns the offset at which a range of a whole partition ends, as the node has decided it.
 func RangeEnd(offsets *logv1.TopicOffsetsResponse) uint64 {
-	return *cmp.Or(offsets.RangeEnd, offsets.Stable, &offsets.Next)
+	return *cmp.Or(offsets.RangeEnd, &offsets.Next)
 }
 
 // ReadableEnd returns the offset up to which a reader gets records without waiting: the first open record of a transaction, or

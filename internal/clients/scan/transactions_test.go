@@ -18,7 +18,7 @@ import (
 func TestARangeBeyondAnOpenRecordWaitsAndThenSaysWhy(t *testing.T) {
 	for name, c := range map[string]struct {
 		query        Query
-		rangeEnd     uint64   // 0: the node is too old to tell
+		rangeEnd     uint64
 		early, whole []uint64 // while the transaction stays open, and if it ends soon
 	}{
 		"up to the end":                    {Query{}, 5, []uint64{0, 1}, []uint64{0, 1, 2, 3, 4}},
@@ -28,8 +28,6 @@ func TestARangeBeyondAnOpenRecordWaitsAndThenSaysWhy(t *testing.T) {
 		"from latest":                      {Query{From: syntax.Start{FromEnd: true}}, 6, nil, nil},
 		"only open ones follow":            {Query{}, 2, []uint64{0, 1}, []uint64{0, 1}},
 		"from a time among only open ones": {Query{From: *second(4)}, 2, nil, nil},
-		"at an old node":                   {Query{}, 0, []uint64{0, 1}, []uint64{0, 1}},
-		"from behind it at an old node":    {Query{From: *offset(3)}, 0, nil, []uint64{3, 4, 5}},
 		"across it":                        {Query{Until: offset(4)}, 2, []uint64{0, 1}, []uint64{0, 1, 2, 3}},
 		"newest first":                     {Query{Until: offset(4), Newest: true}, 2, nil, []uint64{3, 2, 1, 0}},
 	} {
@@ -42,8 +40,6 @@ func TestARangeBeyondAnOpenRecordWaitsAndThenSaysWhy(t *testing.T) {
 						if time.Now().Before(end) {
 							o.Stable = new(uint64(2))
 							o.StableCause = "till holds it"
-						}
-						if o.Stable != nil && c.rangeEnd > 0 {
 							o.RangeEnd = &c.rangeEnd
 						}
 					}

@@ -12,7 +12,7 @@ import (
 
 // Check returns a *record.InvalidError if req has fields that such a stream cannot have. readsAll says that it reads all partitions.
 //
-// A client of v0.5.0 sets with_holes, and relies on PARTITIONED: it would take the offsets of all partitions for those of one.
+// With with_holes, that needs all_partitions. Such a client relies on PARTITIONED, and would take the offsets of all partitions for those of one.
 func Check(req *logv1.TopicConsumeRequest) (readsAll bool, _ error) {
 	all := req.GetAllPartitions()
 	_, namesPartition := record.ResolveTopic(req.GetTopic())

@@ -145,7 +145,7 @@ func (p *fetch) fetchFrom(ctx context.Context, r *reader, up route.Upstream) (er
 		if err != nil {
 			return err
 		}
-		if p.page.isFull() { // a node of v0.5.0 would send on
+		if p.page.isFull() { // the node ends the stream here, which must not look like its failure
 			return errPageFetched
 		}
 		// The chunks have copies, so the message need not take memory while the fetch waits for its readers (X32).

@@ -20,8 +20,6 @@ const (
 	maxTurnBytes = 16 << 20
 	// maxContendedTurnBytes applies while other fetches wait. Each of them waits for one turn of all before it.
 	maxContendedTurnBytes = 2 << 20
-	// maxTurnTime is when the proxy itself ends a turn that has had its bytes. A node of v0.5.0 would send on.
-	maxTurnTime = time.Second
 	// unreservedBytes leaves space for the other fields of a small message.
 	unreservedBytes = relay.SmallResponseBytes - 1<<10
 )
@@ -64,8 +62,7 @@ func (f *wholeFetch) checkAfterResponses(bytes int) error {
 	f.received += bytes
 	f.lastBytes = bytes
 	f.lastReceived = time.Now()
-	isWithinTurn := f.isTurn && (f.received < f.turnBytes || time.Since(f.turnStart) < maxTurnTime)
-	if isWithinTurn {
+	if f.isTurn { // the node ends it
 		return nil
 	}
 	return f.checkTurn(f.account, false)

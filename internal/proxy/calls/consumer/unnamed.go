@@ -100,7 +100,6 @@ func (u *unnamedCall) release() {
 			cancel()
 		})()
 		call := leader.Call{Relay: r, Kind: leader.Repeatable, ServedBy: new(string), NoHoldTimeout: true, AwaitsRate: true}
-		// A leader of v0.5.0 refuses this call, since it has no receipts.
 		if err := call.Repeat(ctx, u.principal, releaseLost(&logv1.ReleaseRequest{Topic: u.topic, Queue: u.queue}, u.worker)); err != nil {
 			r.Logger.Debug("the jobs of a lost response, if any, wait for their leases", "topic", u.topic, "queue", u.queue, "err", err)
 		}

@@ -88,13 +88,7 @@ func (svc *Service) Erase(ctx context.Context, req *logv1.EraseRequest, servedBy
 		return leader.Invoke[logv1.EraseResponse](ctx, c, logv1.Topics_Erase_FullMethodName, req)
 	}
 	resp := new(logv1.EraseResponse)
-	if err := svc.search(ctx, c, logv1.Topics_Erase_FullMethodName, req, resp); err != nil {
-		return nil, err
-	}
-	if len(req.GetRanges()) > 0 { // the clients of v0.5.0 search themselves, and may use a leader of their version
-		return resp, nil
-	}
-	return resp, offsets.CheckSearched(resp)
+	return resp, svc.search(ctx, c, logv1.Topics_Erase_FullMethodName, req, resp)
 }
 
 // GetErasure returns the progress of an erasure, or a preview.

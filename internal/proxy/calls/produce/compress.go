@@ -15,8 +15,6 @@ import (
 // There is one leader and there are many proxies, so the proxy compresses large parts. The log and the packs keep its frames.
 
 const (
-	// framesFormat is the first format in which every leader takes a part as a frame.
-	framesFormat = 6
 	// minFrameBytes is the smallest part that is compressed. Packing would decode a smaller frame, and compress its records again.
 	minFrameBytes = 16 << 10
 	// A part must shrink by at least one in minSaving bytes. For less, decoding would cost its readers more than it saves.
@@ -58,7 +56,7 @@ func (ps pauses) set(topic string, left int) {
 func (a *appender) chooseFrames(b *batch) (size int) {
 	// The writer of a single record waits for it, and compressing would only add to that time.
 	isSingleWrite := b.count == 1 && len(a.inflight) == 1 && a.queue.n == 0
-	if b.bytes < minFrameBytes || isSingleWrite || !a.svc.cfg.Compresses || a.svc.relay.Tables.Load().Format < framesFormat {
+	if b.bytes < minFrameBytes || isSingleWrite || !a.svc.cfg.Compresses {
 		return 0
 	}
 	for i := range b.parts {

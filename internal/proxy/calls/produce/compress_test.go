@@ -53,19 +53,16 @@ func TestOnlyLargePartsThatShrinkAreSentAsFrames(t *testing.T) {
 	for name, tc := range map[string]struct {
 		values []string
 		edit   func(*forward.Config)
-		format uint32
 		frames int64
 	}{
-		"large":          {[]string{bulky, "b"}, compressing, 6, 1},
-		"small":          {[]string{bulky[:15_000], "b"}, compressing, 6, 0},
-		"random":         {[]string{string(noise), "b"}, compressing, 6, 0},
-		"in format 5":    {[]string{bulky, "b"}, compressing, 5, 0},
-		"with it off":    {[]string{bulky, "b"}, nil, 6, 0},
-		"one of a batch": {[]string{bulky}, compressing, 6, 1},
+		"large":          {[]string{bulky, "b"}, compressing, 1},
+		"small":          {[]string{bulky[:15_000], "b"}, compressing, 0},
+		"random":         {[]string{string(noise), "b"}, compressing, 0},
+		"with it off":    {[]string{bulky, "b"}, nil, 0},
+		"one of a batch": {[]string{bulky}, compressing, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := forwardtest.NewCluster(t, "a")
-			c.Format = tc.format
 			c.Lead("a")
 			frames := decodeFrames(t, c)
 			p := forwardtest.NewProxy(t, c, tc.edit)

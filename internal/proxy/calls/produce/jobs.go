@@ -18,9 +18,6 @@ import (
 
 // Schedule handles log.v1.Jobs/Schedule.
 func (svc *Service) Schedule(ctx context.Context, req *relay.ReceivedMessage, servedBy *string) (*logv1.ProduceBatchResponse, error) {
-	if svc.mayHaveOldLeader() {
-		return svc.scheduleByCall(ctx, req, servedBy)
-	}
 	o, err := svc.writeGroup(ctx, req, record.ParseSchedule, servedBy)
 	if err != nil {
 		return nil, relay.WithPushback(ctx, err)
@@ -31,9 +28,6 @@ func (svc *Service) Schedule(ctx context.Context, req *relay.ReceivedMessage, se
 
 // AddJobs handles log.v1.Jobs/Add.
 func (svc *Service) AddJobs(ctx context.Context, req *relay.ReceivedMessage, servedBy *string) (*logv1.AddJobsResponse, error) {
-	if svc.mayHaveOldLeader() {
-		return svc.addJobsByCall(ctx, req, servedBy)
-	}
 	var ids []string
 	w, err := svc.admitWrite(ctx, req, func(req []byte, limit int) (parts []record.Part, err error) {
 		parts, ids, err = jobbatch.Parse(req, limit)

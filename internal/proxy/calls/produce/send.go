@@ -6,10 +6,6 @@ import (
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
-// traceparentFormat is the first format in which a leader ignores a traceparent when it compares a retry with its first attempt,
-// and when it applies log.max_record_size. Until then, the header could make it refuse a record.
-const traceparentFormat = 6
-
 // startSend starts the spans of a parsed op, if that is sampled, and stores their context in its records. The caller
 // ends them.
 func (svc *Service) startSend(call messaging.Call, principal string, o *op) messaging.Sending {
@@ -20,7 +16,7 @@ func (svc *Service) startSend(call messaging.Call, principal string, o *op) mess
 	if sending.Span() == nil {
 		return sending
 	}
-	space := svc.spaceForTraces(principal, o)
+	space := spaceForTraces(principal, o)
 	if o.group != nil {
 		o.size += sending.StoreContext(o.group, space)
 		return sending
@@ -50,10 +46,7 @@ func (o *op) topics(yield func(string) bool) {
 
 // spaceForTraces returns by how many bytes the records of o may grow. They must still fit one batch after the leader has
 // added its own fields, as in addToBatch.
-func (svc *Service) spaceForTraces(principal string, o *op) int {
-	if svc.relay.Tables.Load().Format < traceparentFormat {
-		return 0
-	}
+func spaceForTraces(principal string, o *op) int {
 	return record.MaxProduceBatch - o.bytes() - o.dueBytes() - int(o.count())*recordGrowthOf(principal)
 }
 

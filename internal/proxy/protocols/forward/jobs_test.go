@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/logd-io/logd/internal/proxy/calls/relay"
 	"github.com/logd-io/logd/internal/proxy/protocols/forward"
 	"github.com/logd-io/logd/internal/proxy/protocols/forward/forwardtest"
 	"github.com/logd-io/logd/internal/proxy/routing/route"
@@ -27,7 +28,7 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
-// jobsRig is a proxy in front of real nodes. The format in its tables selects how jobs travel.
+// jobsRig is a proxy in front of real nodes.
 type jobsRig struct {
 	*forwardtest.Proxy
 	t       *testing.T
@@ -55,7 +56,7 @@ type realLeader struct {
 func (l realLeader) ID() string { return l.id }
 
 // followLeader gives the proxy a new connection to the present leader, and returns that node.
-func (r *jobsRig) followLeader(ctx context.Context, format uint32, opts ...grpc.DialOption) *devcluster.Node {
+func (r *jobsRig) followLeader(ctx context.Context, opts ...grpc.DialOption) *devcluster.Node {
 	leader, err := r.cluster.WaitLeader(ctx)
 	require.NoError(r.t, err)
 	cert, err := tlsconf.Load(r.cluster.Files("proxy1"))
@@ -64,7 +65,7 @@ func (r *jobsRig) followLeader(ctx context.Context, format uint32, opts ...grpc.
 	require.NoError(r.t, err)
 	r.t.Cleanup(func() { _ = node.Close() })
 	term := r.tables.Holder.Load().Term + 1
-	r.tables.Holder.Publish(route.New(route.Spec{Format: format, Term: term, Leader: realLeader{forwardtest.BareNode{ClientConn: node.Conn()}, fmt.Sprint(term)}}))
+	r.tables.Holder.Publish(route.New(route.Spec{Term: term, Leader: realLeader{forwardtest.BareNode{ClientConn: node.Conn()}, fmt.Sprint(term)}}))
 	return leader
 }
 
@@ -165,42 +166,41 @@ func TestAFailoverNeitherLosesNorRepeatsAJob(t *testing.T) {
 		"add":          func(topic string) (uint64, error) { return add(topic, "") },
 		"add-with-ids": func(topic string) (uint64, error) { return add(topic, topic) },
 	}
-	for _, format := range []uint32{5, 6} {
-		for name, call := range calls {
-			for _, delivers := range []bool{true, false} {
-				topic := fmt.Sprintf("%s-%d-%t", name, format, delivers)
-				link := &lossyLink{delivers: delivers, lost: make(chan struct{})}
-				leader := r.followLeader(ctx, format, link.options()...)
-				ended := make(chan error, 1)
-				go func() {
-					offset, err := call(topic)
-					assert.EqualValues(t, 1, offset, topic)
-					ended <- err
-				}()
-				select {
-				case <-link.lost:
-				case err := <-ended:
-					t.Fatalf("%s has ended before the failover: %v", topic, err)
-				}
-				require.NoError(t, leader.Kill())
-				r.followLeader(ctx, format)
-				require.NoError(t, <-ended, topic)
-
-				got := r.recordsOf(ctx, topic)
-				require.Len(t, got, 2, topic)
-				for i, want := range []*logv1.Record{first, second} {
-					require.Equal(t, want.GetValue(), got[i].GetValue(), topic)
-					require.Equal(t, at, got[i].GetDue(), topic)
-				}
-				require.NoError(t, leader.Revive())
-				require.NoError(t, r.cluster.Ready(ctx))
+	for name, call := range calls {
+		for _, delivers := range []bool{true, false} {
+			topic := fmt.Sprintf("%s-%t", name, delivers)
+			link := &lossyLink{delivers: delivers, lost: make(chan struct{})}
+			leader := r.followLeader(ctx, link.options()...)
+			ended := make(chan error, 1)
+			go func() {
+				offset, err := call(topic)
+				assert.EqualValues(t, 1, offset, topic)
+				ended <- err
+			}()
+			select {
+			case <-link.lost:
+			case err := <-ended:
+				t.Fatalf("%s has ended before the failover: %v", topic, err)
 			}
+			require.NoError(t, leader.Kill())
+			r.followLeader(ctx)
+			require.NoError(t, <-ended, topic)
+
+			got := r.recordsOf(ctx, topic)
+			require.Len(t, got, 2, topic)
+			for i, want := range []*logv1.Record{first, second} {
+				require.Equal(t, want.GetValue(), got[i].GetValue(), topic)
+				require.Equal(t, at, got[i].GetDue(), topic)
+			}
+			require.NoError(t, leader.Revive())
+			require.NoError(t, r.cluster.Ready(ctx))
 		}
 	}
 }
 
-// A client must not notice how its jobs travel, even if it retries one across the switch of the format.
-func TestJobsGetTheSameResponsesInBothFormats(t *testing.T) {
+// A proxy puts jobs on its append stream, and a node takes them as a call. A client must not notice that, even if it retries
+// a job at the other.
+func TestJobsGetTheSameResponsesFromAProxyAndANode(t *testing.T) {
 	ctx := testutil.Context(t, 5*time.Minute)
 	soon := time.Now().Add(time.Minute).Truncate(time.Second).UnixNano()
 	tooFar := time.Now().Add(2 * record.MaxDelay).UnixNano()
@@ -237,11 +237,15 @@ func TestJobsGetTheSameResponsesInBothFormats(t *testing.T) {
 		{id: "reused", req: add(&logv1.NewJob{Topic: "t"}), reason: apierr.ReasonRequestIDReused},
 	}, retried...)
 
-	// transcript runs the steps in the first format, and retries some in the second.
-	transcript := func(first, second uint32) (lines []string) {
+	// transcript runs the steps through the proxy or at the node, and retries some at the other.
+	transcript := func(isProxyFirst bool) (lines []string) {
 		r := newJobsRig(t, 1)
-		run := func(format uint32, steps []step) {
-			r.followLeader(ctx, format)
+		r.followLeader(ctx)
+		run := func(isProxied bool, steps []step) {
+			conn, ctx := grpc.ClientConnInterface(r.Conn), ctx
+			if !isProxied {
+				conn, ctx = r.tables.Holder.Load().Leader.Conn(), relay.ForPrincipal(ctx, "proxy1")
+			}
 			for i, s := range steps {
 				call := ctx
 				if s.id != "" {
@@ -251,18 +255,17 @@ func TestJobsGetTheSameResponsesInBothFormats(t *testing.T) {
 				if _, ok := s.req.(*logv1.ScheduleRequest); ok {
 					method, resp = logv1.Jobs_Schedule_FullMethodName, new(logv1.ProduceBatchResponse)
 				}
-				err := r.Conn.Invoke(call, method, s.req, resp)
-				require.True(t, apierr.ReasonOf(err) == s.reason && (err == nil) == (s.reason == ""), "step %d in format %d: %v", i, format, err)
+				err := conn.Invoke(call, method, s.req, resp)
+				require.True(t, apierr.ReasonOf(err) == s.reason && (err == nil) == (s.reason == ""), "step %d, proxied %t: %v", i, isProxied, err)
 				lines = append(lines, fmt.Sprint(resp, err))
 			}
 		}
-		r.followLeader(ctx, first)
 		for _, req := range []*logv1.CreateTopicRequest{{Topic: "t"}, {Topic: "brief", RetainSeconds: 3600}, {Topic: "wide", Partitions: 4}, {Topic: "keys", Keys: logv1.KeyMode_KEY_MODE_HISTORY}} {
 			_, err := r.Topics.CreateTopic(ctx, req)
 			require.NoError(t, err)
 		}
-		run(first, steps)
-		run(second, retried)
+		run(isProxyFirst, steps)
+		run(!isProxyFirst, retried)
 		stored := r.recordsOf(ctx, "t")
 		require.Len(t, stored, 10, "three schedules and one job")
 		for _, rec := range stored {
@@ -270,5 +273,5 @@ func TestJobsGetTheSameResponsesInBothFormats(t *testing.T) {
 		}
 		return lines
 	}
-	require.Equal(t, transcript(5, 6), transcript(6, 5))
+	require.Equal(t, transcript(true), transcript(false))
 }

@@ -59,9 +59,6 @@ func (cursorHandler) next(ctx context.Context, x *exchange) error {
 
 // batchToJSON returns the records of a response to max_records. The result is never nil.
 func batchToJSON(resp *logv1.ConsumeResponse, form valueForm) []*recordJSON {
-	if resp.GetRecord() != nil { // the cluster has yet to finish its upgrade from v0.5.0
-		return []*recordJSON{form.inPartition(resp.Partition).recordToJSON(resp.GetRecord())}
-	}
 	records := make([]*recordJSON, len(resp.GetRecords()))
 	for i, r := range resp.GetRecords() {
 		records[i] = form.recordToJSON(r)

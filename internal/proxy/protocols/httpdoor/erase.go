@@ -62,9 +62,6 @@ func (erasureHandler) eraseRecords(ctx context.Context, x *exchange) error {
 	if err := x.backend.call(ctx, logv1.Topics_Erase_FullMethodName, req, &resp); err != nil {
 		return withCancelReason(ctx, err)
 	}
-	if err := offsets.CheckSearched(&resp); err != nil {
-		return err
-	}
 	for _, key := range req.GetKeys() {
 		// Only a read gives the response a Logd-Position that covers the tombstone. It finds no key, and must not fail the erasure.
 		_ = x.backend.call(ctx, logv1.Keys_Get_FullMethodName, &logv1.GetKeyRequest{Topic: x.topic, Key: key, Linearizable: true}, new(logv1.GetKeyResponse))

@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/logd-io/logd/internal/clients/jobrange"
-	"github.com/logd-io/logd/internal/wire/protocol"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
@@ -44,9 +43,6 @@ func previewMove(ctx context.Context, x *exchange) error {
 		return err
 	}
 	p := resp.GetPreview()
-	if p == nil {
-		return protocol.TooOld("the leader")
-	}
 	var sum uint64
 	for _, offset := range p.GetOffsets() {
 		sum += offset

@@ -31,7 +31,6 @@ type loop struct {
 	isPinFinal  bool   // the pinned uuid is configured, or a view has confirmed it
 	former      string // Config.FormerID
 	isSupported bool   // a view has shown a protocol that the proxy works with; a node that replays its log does not undo that
-	format      uint32 // the highest that a view has shown
 	denial      string // from the newest view of the cluster
 	lead        leadership
 	peers       peers

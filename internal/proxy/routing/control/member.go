@@ -95,12 +95,13 @@ func (m *member) lag(newest record.Position) uint64 {
 	return uint64(newest - m.position())
 }
 
-// tooOld returns an error if m's view shows a protocol that the proxy does not work with.
+// tooOld returns an error if m's view shows a protocol or a format that the proxy does not work with. A cluster in an older format
+// may elect a leader of an older release at any time, and that leader would run a scheduled job at once.
 func (m *member) tooOld() error {
 	if !m.view.GetReady() { // it may be replaying entries of an earlier format
 		return nil
 	}
-	return protocol.CheckView(m.view)
+	return cmp.Or(protocol.CheckView(m.view), protocol.Check("node "+m.view.GetNodeId(), m.view.GetFormat()))
 }
 
 // canServeReads reports whether m, by its own description, responds to reads. It may still be behind.

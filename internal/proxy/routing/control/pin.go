@@ -21,8 +21,7 @@ func IsCorruptCopy(a, b string) bool { return a != b && syntax.Distance(a, b) <=
 // or is its standby. In any other cluster, the offsets that clients remember would mean other records.
 func continues(v *nodev1.ClusterView, former string) bool {
 	isRelated := func(id string) bool { return lineage.AreRelated(id, former) || IsCorruptCopy(id, former) }
-	cannotTell := v.Protocol == 0 // protocol 5 names no links, and gives a restored cluster an unrelated uuid
-	return cannotTell || isRelated(v.ClusterId) || slices.ContainsFunc(v.LinkedClusterIds, isRelated)
+	return isRelated(v.ClusterId) || slices.ContainsFunc(v.LinkedClusterIds, isRelated)
 }
 
 // confirmsCluster reports whether v's node has been in contact with a leader. Its peers refuse a node whose uuid is

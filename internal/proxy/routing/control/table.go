@@ -15,7 +15,7 @@ import (
 // publish puts a new table in place if it differs from the last.
 func (l *loop) publish(ms []*member, now time.Time) {
 	spec := route.Spec{
-		ClusterID: l.cluster, FormerID: l.former, Format: l.format, Term: l.lead.term, Policy: l.c.cfg.Policy,
+		ClusterID: l.cluster, FormerID: l.former, Term: l.lead.term, Policy: l.c.cfg.Policy,
 		Nodes: make(map[string]route.Upstream, len(ms)),
 	}
 	spec.TooOld = tooOld(ms)
@@ -127,7 +127,7 @@ func tooOld(ms []*member) (err error) {
 
 // hasSameRoutes reports whether two tables would route alike.
 func hasSameRoutes(a, b *route.Spec) bool {
-	sameCluster := a.ClusterID == b.ClusterID && a.OtherID == b.OtherID && a.Format == b.Format
+	sameCluster := a.ClusterID == b.ClusterID && a.OtherID == b.OtherID
 	sameRefusals := errors.Is(a.TooOld, b.TooOld) && a.Denial == b.Denial && a.Distrust == b.Distrust
 	if !sameCluster || !sameRefusals {
 		return false

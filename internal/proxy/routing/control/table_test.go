@@ -151,9 +151,4 @@ func TestNodesThatAreTooOldAreNotUsedUntilTheirUpgrade(t *testing.T) {
 	replaying := await(4, false, 1)
 	require.NotNil(t, replaying.Leader)
 	require.NoError(t, replaying.Refusal())
-	require.EqualValues(t, protocol.Oldest, replaying.Format)
-	await(4, true, protocol.Current)
-	for tab := r.holder.Load(); tab.Format != protocol.Current; tab = r.holder.Load() {
-		<-tab.Superseded()
-	}
 }

@@ -84,7 +84,6 @@ func (l *loop) detectRewind(m *member, v *nodev1.ClusterView) {
 			"node", m.id, "term", v.Term, "before", m.term)
 		l.c.cfg.Events.Addf("rewound", events.Error, m.id, "is back in term %d from %d: it runs on an older copy of its disk", v.Term, m.term)
 		l.isSupported = false
-		l.format = 0
 		l.lead = leadership{}
 		l.peers = peers{}
 		l.hinted = discovery.Node{}
@@ -133,16 +132,10 @@ func (l *loop) learn(v *nodev1.ClusterView) {
 		l.log.Info("cluster found", "cluster", v.ClusterId, "node", v.NodeId)
 	}
 	l.isPinFinal = l.isPinFinal || confirmsCluster(v)
-	canTellProtocol := v.Ready || v.Format >= protocol.Oldest
-	l.isSupported = l.isSupported || canTellProtocol && protocol.CheckView(v) == nil
+	l.isSupported = l.isSupported || v.Format >= protocol.Oldest && protocol.CheckView(v) == nil
 	l.denial = v.Denial
 	l.observeLeader(v.NodeId, v.Term, v.LeaderId)
 	fromLeader := v.NodeId == v.LeaderId
-	// A follower may apply a switch first, while the leader still judges records by the old format. So only the leader raises
-	// a known format.
-	if fromLeader || l.format == 0 {
-		l.format = max(l.format, v.Format)
-	}
 	switch {
 	case len(v.Peers) == 0:
 	case v.Term < l.peers.term:

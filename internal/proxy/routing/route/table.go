@@ -50,8 +50,6 @@ type Spec struct {
 	// Distrust is set if the table has no leader because the proxy and the nodes refuse each other's certificates. It says
 	// which certificate is at fault, and how.
 	Distrust string
-	// Format is the highest format of the cluster that a leader has reported, or 0.
-	Format uint32
 	// Term is the highest Raft term heard of.
 	Term uint64
 	// Leader leads at Term. If it is nil, no leader is known or reachable, and produces are held.

@@ -13,9 +13,8 @@ import (
 	"github.com/logd-io/logd/internal/proxy/routing/route"
 )
 
-// maxStreamsPerConn is the most streams that one connection carries. A node limits the calls per connection, in
-// protocol 5 to 1,000 by default. Without spare capacity, a client that opens many tails or uses many principals would
-// keep out all other calls.
+// maxStreamsPerConn is the most streams that one connection carries. A node limits the calls per connection.
+// Without spare capacity, a client that opens many tails or uses many principals would keep out all other calls.
 const maxStreamsPerConn = 500
 
 // connSet is a node's first connection plus the connections added when all are full of streams. Added connections stay

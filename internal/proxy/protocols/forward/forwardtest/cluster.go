@@ -20,7 +20,6 @@ import (
 
 	"github.com/logd-io/logd/internal/proxy/routing/route"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
-	"github.com/logd-io/logd/internal/wire/protocol"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/balance"
 )
@@ -46,8 +45,7 @@ type Cluster struct {
 	Batches   []int             // the number of records of each batch, as appended
 	Lowest    uint64            // the oldest offset of the default topic that nodes serve
 
-	Format            uint32 // for the tables
-	RefusalEndsStream bool   // a planted bug: the refusal of a part ends the Append stream
+	RefusalEndsStream bool // a planted bug: the refusal of a part ends the Append stream
 	topics            map[string]*topic
 	lastID            uint64
 	namedPositions    []uint64 // the positions of the records outside the default topic
@@ -111,7 +109,7 @@ var ErrCut = status.Error(codes.Unavailable, "connection cut")
 // NewCluster returns a cluster without a leader. It stops with the test.
 func NewCluster(t testing.TB, ids ...string) *Cluster {
 	c := &Cluster{
-		t: t, Nodes: map[string]*Node{}, Order: ids, Format: protocol.Current, Grew: make(chan struct{}),
+		t: t, Nodes: map[string]*Node{}, Order: ids, Grew: make(chan struct{}),
 		Producers: map[string]*Producer{}, seen: map[string][]byte{},
 		topics: map[string]*topic{defaultTopic: {id: defaultTopicID}}, lastID: defaultTopicID,
 		deleted: map[string]bool{}, refused: map[string]error{}, groups: map[string]rememberedGroup{}, finished: map[string]bool{},
@@ -221,7 +219,7 @@ func (c *Cluster) Elect(id string) {
 // Publish tells proxies which node leads.
 func (c *Cluster) Publish() {
 	c.Mu.Lock()
-	s := route.Spec{ClusterID: ClusterID, Format: c.Format, Term: c.term, Nodes: map[string]route.Upstream{}, Policy: balance.NewRoundRobin()}
+	s := route.Spec{ClusterID: ClusterID, Term: c.term, Nodes: map[string]route.Upstream{}, Policy: balance.NewRoundRobin()}
 	for _, id := range c.Order {
 		s.Nodes[id] = c.Nodes[id]
 		if id == c.Leader {
