@@ -7,8 +7,8 @@ lint:
     - STANDARD
   except:
     # The service and the shapes of its methods are those of the book whose
-    # clients must run unchanged, and node.v1 follows it: Fetch and FetchStream
-    # take the same request.
+    # clients must run unchanged, and node.v1 follows it: FetchTopic and
+    # FetchTopicStream take the same request.
     - SERVICE_SUFFIX
     - RPC_REQUEST_RESPONSE_UNIQUE
     - RPC_REQUEST_STANDARD_NAME

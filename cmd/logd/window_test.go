@@ -22,7 +22,7 @@ type lateTopics struct {
 }
 
 func (lateTopics) ProduceBatchStream(stream logv1.Topics_ProduceBatchStreamServer) error {
-	if err := stream.SendHeader(metadata.Pairs(record.MetadataLogTopic, record.DefaultTopic, record.MetadataStreamWaits, "true")); err != nil {
+	if err := stream.SendHeader(metadata.Pairs(record.MetadataLogTopic, record.DefaultTopic)); err != nil {
 		return err
 	}
 	var offsets []uint64

@@ -126,13 +126,6 @@ func TestManyDefaultWindowsAreSlowedDownAndNotRefused(t *testing.T) {
 	r := &logv1.Record{Value: make([]byte, 1000)}
 	for _, role := range []tlsconf.Role{"", tlsconf.RoleClient} {
 		c := dialCounting(t, cluster, role)
-		stream, err := logv1.NewTopicsClient(c.Conn()).ProduceBatchStream(ctx)
-		require.NoError(t, err)
-		header, err := stream.Header()
-		require.NoError(t, err)
-		require.Equal(t, []string{"true"}, header.Get("logd-stream-waits"))
-		require.NoError(t, stream.CloseSend())
-
 		var all sync.WaitGroup
 		for range streams {
 			p, err := c.Producer(ctx, 0)

@@ -26,7 +26,6 @@ var methodPattern = regexp.MustCompile(`^/([A-Za-z_][A-Za-z0-9_.]*)/[A-Za-z_][A-
 // managedMethods are the methods of node.v1 that pass. A node allows them only with the permission manage.
 var managedMethods = []string{
 	nodev1.Node_PlanBackupPages_FullMethodName, nodev1.Node_FetchBackupPages_FullMethodName, nodev1.Mirror_StartTopic_FullMethodName,
-	nodev1.Node_FetchBackup_FullMethodName, // for the backup command of v0.5.0
 }
 
 // passthrough carries calls that the proxy does not know to the leader. Messages

@@ -78,7 +78,7 @@ func TestReleasedNames(t *testing.T) {
 	}
 	add("metadata", record.MetadataRequestID, record.MetadataSession, record.MetadataRoutingKey, record.MetadataPosition,
 		record.MetadataPrincipal, record.MetadataCluster, record.MetadataMaxRecordSize, record.MetadataSentAt, record.MetadataPushback,
-		record.MetadataSizeLimit, record.MetadataLogTopic, record.MetadataNode, record.MetadataLargeBatches, record.MetadataLocations)
+		record.MetadataSizeLimit, record.MetadataLogTopic, record.MetadataNode, record.MetadataLocations)
 	add("record header", record.HeaderDeadQueue, record.HeaderDeadOffset, record.HeaderDeadAttempts, record.HeaderDeadCause,
 		record.HeaderDeadReason, record.HeaderOnlyQueue, record.HeaderErased, record.HeaderWriter, record.HeaderSalt)
 	add("topic suffix", record.DeadSuffix)

@@ -82,11 +82,11 @@ func TestRoles(t *testing.T) {
 
 func TestOnlyAProxyNamesAPrincipalAndItsDataCallsNeedOne(t *testing.T) {
 	a := authz.ByRole()
-	for _, m := range []string{"/log.v1.Log/Produce", "/node.v1.Node/Append", "/node.v1.Node/FetchStream"} {
+	for _, m := range []string{"/log.v1.Log/Produce", "/node.v1.Node/Append", "/node.v1.Node/FetchTopicStream"} {
 		require.False(t, canCall(a, role(tlsconf.RoleProxy), m), m)
 		require.True(t, canCall(a, through("p1", "alice"), m), m)
 	}
-	for _, m := range []string{"/node.v1.Node/WatchCluster", "/log.v1.Log/GetServers", "/node.v1.Node/Offsets"} {
+	for _, m := range []string{"/node.v1.Node/WatchCluster", "/log.v1.Log/GetServers", "/log.v1.Log/GetOffsets"} {
 		require.True(t, canCall(a, role(tlsconf.RoleProxy), m), m)
 	}
 	for _, r := range []tlsconf.Role{tlsconf.RoleClient, tlsconf.RoleStorage, tlsconf.RoleAdmin} {

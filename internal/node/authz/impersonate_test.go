@@ -77,7 +77,7 @@ func TestWhomAProxyMayActAs(t *testing.T) {
 func TestANarrowRuleGrantsNothingElse(t *testing.T) {
 	a := open(t, "", "p, web, *, impersonate.as\np, shop, *, produce")
 	require.False(t, canCall(a, through("web", "web"), produce))
-	require.False(t, canCall(a, named("proxy", "web"), "/node.v1.Node/Offsets"))
+	require.False(t, canCall(a, named("proxy", "web"), "/log.v1.Log/GetOffsets"))
 	require.False(t, canCall(a, authz.Caller{Role: "client", Name: "web", Principal: "shop", Proxied: true}, produce))
 }
 

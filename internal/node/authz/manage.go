@@ -10,7 +10,7 @@ import (
 // Manage deletes records, and is newer than many policies. So only a rule that spells it out grants it: a role does
 // not, nor a pattern of actions, nor a model that allows whatever is not denied.
 
-var backupMethods = []string{"/node.v1.Node/PlanBackup", "/node.v1.Node/PlanBackupPages", "/node.v1.Node/FetchBackup", "/node.v1.Node/FetchBackupPages"}
+var backupMethods = []string{"/node.v1.Node/PlanBackupPages", "/node.v1.Node/FetchBackupPages"}
 
 // needsManage returns whether a call through a proxy needs Manage beside the action of the method's rule.
 func needsManage(method string, r rule) bool {

@@ -10,7 +10,7 @@ import (
 )
 
 var managedMethods = []string{
-	"/log.v1.Topics/DeleteTopic", "/log.v1.Topics/SetTopic", "/log.v1.Topics/TrimTopic", "/node.v1.Mirror/StartTopic", "/node.v1.Node/FetchBackup",
+	"/log.v1.Topics/DeleteTopic", "/log.v1.Topics/SetTopic", "/log.v1.Topics/TrimTopic", "/node.v1.Mirror/StartTopic",
 	"/node.v1.Node/PlanBackupPages", "/node.v1.Node/FetchBackupPages", "/log.v1.Topics/Erase", "/log.v1.Topics/GetErasure",
 }
 
@@ -56,7 +56,7 @@ func TestManageNeedsExplicitRulesForProxyAndPrincipal(t *testing.T) {
 func TestManageGrantsNothingElse(t *testing.T) {
 	a := open(t, "", "p, gw, *, impersonate\np, gw, *, manage\np, alice, *, manage")
 	require.True(t, canCallOn(a, through("gw", "alice"), "/log.v1.Topics/CreateTopic", "t"))
-	for _, method := range []string{appends, "/node.v1.Node/FetchBackup", "/log.v1.Topics/DeleteQueue", "/node.v1.Node/RemovePeer", "/node.v1.Mirror/ChangeCopies"} {
+	for _, method := range []string{appends, "/node.v1.Node/FetchBackupPages", "/log.v1.Topics/DeleteQueue", "/node.v1.Node/RemovePeer", "/node.v1.Mirror/ChangeCopies"} {
 		require.False(t, canCallOn(a, through("gw", "alice"), method, "t"), method)
 	}
 }

@@ -173,14 +173,6 @@ var rules = map[string]rule{
 	"/node.v1.Mirror/ChangeLink":    {adminRoles, operates, false, everything},
 	"/node.v1.Mirror/ChangeCopies":  {adminRoles, operates, false, anyTopic},
 	"/node.v1.Mirror/StartTopic":    {managerRoles, manages, true, anyTopic},
-
-	// Only the programs of protocol 5 call these.
-	"/node.v1.Node/AppendKeys":  {internalRoles, produces, true, anyTopic},
-	"/node.v1.Node/Fetch":       {internalRoles, reads, true, defaultTopic},
-	"/node.v1.Node/FetchStream": {internalRoles, reads, true, defaultTopic},
-	"/node.v1.Node/Offsets":     {internalRoles, consumeParts, false, defaultTopic},
-	"/node.v1.Node/FetchBackup": {internalRoles, reads, true, anyTopic},
-	"/node.v1.Mirror/Describe":  {adminRoles, reads, false, anyTopic},
 }
 
 // IsAudited returns whether every call of the method belongs in the audit log, even if it is

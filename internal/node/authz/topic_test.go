@@ -87,7 +87,7 @@ p, gateway, *, impersonate
 			require.True(t, canCall(a, alice, "/log.v1.Log/GetServers"))
 		}
 		require.True(t, canCall(a, through("gateway", "alice"), appends))
-		require.False(t, canCall(a, through("gateway", "alice"), "/node.v1.Node/Fetch"))
+		require.False(t, canCall(a, through("gateway", "alice"), consume))
 		require.False(t, canCall(a, through("gateway", "carol"), appends))
 		require.True(t, canCall(a, named("client", "bob"), produce))
 

@@ -323,7 +323,7 @@ func TestCallsRaceReloads(t *testing.T) {
 
 func TestNarrowingAProxyEndsOnlyTheStreamsOfOtherPrincipals(t *testing.T) {
 	p := startWithPolicy(t, aliceAndBob)
-	follow := func(principal string) nodev1.Node_FetchStreamClient {
+	follow := func(principal string) nodev1.Node_FetchTopicStreamClient {
 		s, err := p.proxyFor("p1", principal).FetchTopicStream(ctxOf(t), &nodev1.FetchRequest{Topic: "default", HeartbeatMs: 10, WithHoles: true})
 		require.NoError(t, err)
 		_, err = s.Recv()

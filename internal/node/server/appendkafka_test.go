@@ -91,10 +91,10 @@ func TestEachKafkaBatchGetsItsOwnResultAlsoWhenResent(t *testing.T) {
 	require.EqualValues(t, 4, r.real.Stats().Next)
 }
 
-func TestKafkaBatchesTravelOnlyOnTheirMethod(t *testing.T) {
+func TestKafkaGroupsShareNoBatchWithOthers(t *testing.T) {
 	r := startTopics(t, onlyOrders)
 	a := r.appendKafka(t, record.TopicConfig{})
-	for _, stream := range []appendClient{a.stream, call(r.proxy().Append(r.ctx)).ok(t), call(r.proxy().AppendKeys(r.ctx)).ok(t)} {
+	for _, stream := range []appendClient{a.stream, call(r.proxy().Append(r.ctx)).ok(t)} {
 		require.IsType(t, apierr.Invalid{}, sendParts(t, stream, 0, a.part("orders:0", 0, nil), partOf("orders", "v")).refusal(t))
 	}
 	require.Empty(t, r.all("orders"))
@@ -107,8 +107,17 @@ func TestAKafkaBatchMayHave16MiB(t *testing.T) {
 	require.Equal(t, []any{kerr.MessageTooLarge}, a.send(a.large(0, 33)...))
 	require.Equal(t, []any{0}, a.send(a.large(0, 32)...))
 	require.Equal(t, []any{32}, a.send(a.part("orders:0", 32, nil)))
-	err := sendParts(t, call(r.proxy().Append(r.ctx)).ok(t), 0, a.large(0, 9)...).err
-	require.Equal(t, codes.InvalidArgument, status.Code(err), "other methods keep their limit")
+
+	plain := a.large(0, 9)
+	plain[0].Kafka = nil
+	require.Equal(t, codes.InvalidArgument, status.Code(sendParts(t, r.append(), 0, plain...).err), "other batches keep their limit")
+}
+
+func TestAppendTakesKafkaBatchesToo(t *testing.T) {
+	r := startReplicaRig(t, onlyOrders, func(c *replica.Config) { c.Reserve = 128 << 20 })
+	a := r.appendKafka(t, record.TopicConfig{})
+	a.stream = r.append()
+	require.Equal(t, []any{0}, a.send(a.large(0, 32)...))
 }
 
 func TestASmallReserveLowersTheLimitOfKafkaBatches(t *testing.T) {

@@ -58,7 +58,7 @@ var auditedCalls = map[string]auditedCall{
 	"shorten retention": {method: "/log.v1.Topics/SetTopic", request: `topic: "$" retain_seconds: 60`, line: "topic=$ retain_age=1m0s"},
 	"create a topic":    {method: "/log.v1.Topics/CreateTopic", request: `topic: "new-$" retain_seconds: 60`, line: "topic=new-$ retain_age=1m0s"},
 	"erase":             {method: "/log.v1.Topics/Erase", request: `topic: "$" ranges {first: 0 next: 1}`, line: `topic=$ ranges=1 offsets="[0, 1)"`},
-	"erase a key":       {method: "/log.v1.Topics/Erase", request: `topic: "keys-$" delete_key: "k"`, line: "topic=keys-$ tombstones=1"},
+	"erase a key":       {method: "/log.v1.Topics/Erase", request: `topic: "keys-$" keys: "k"`, line: "topic=keys-$ by_key=true"},
 	"compact":           {method: "/log.v1.Topics/Erase", request: `topic: "keys-$"`, line: "topic=keys-$ ranges=0"},
 
 	"rewind a cursor": {method: "/log.v1.Topics/RewindCursor", request: `topic: "$" cursor: "c" offset: 0`, line: "topic=$ cursor=c offset=0"},
@@ -135,12 +135,12 @@ var auditedCalls = map[string]auditedCall{
 
 // harmlessMethods destroy nothing, or belong to the data path: they append records, or report a consumer's progress.
 var harmlessMethods = strings.Fields(`
-	Produce ProduceStream ProduceBatch ProduceBatchStream Append AppendKeys AppendKafka Schedule Add Delete Copy
+	Produce ProduceStream ProduceBatch ProduceBatchStream Append AppendKafka Schedule Add Delete Copy
 	Commit Receive Ack AckStream Retry Release Finish HoldCursor JoinGroup SyncGroup Heartbeat ConsumerHeartbeat LeaveGroup Transact
 	Consume ConsumeStream Get GetMany Read ReadRange ReadPages List Find Describe DescribePages GetOffsets GetServers GetErasure
-	ListTopics ListCursors ListQueues ListOffsets ListGroups ListKeys DescribeTopics DescribeGroups DescribeTransactions Offsets TopicOffsets
-	Fetch FetchStream FetchTopic FetchTopicStream FetchKey FetchKeys FetchKeyRange GatherKeys FetchPartitions FetchOffsets
-	PlanBackupPages FetchBackup FetchBackupPages FetchEntries StreamCheckpoint CompareHash ReadIndex
+	ListTopics ListCursors ListQueues ListOffsets ListGroups ListKeys DescribeTopics DescribeGroups DescribeTransactions TopicOffsets
+	FetchTopic FetchTopicStream FetchKey FetchKeys FetchKeyRange GatherKeys FetchPartitions FetchOffsets
+	PlanBackupPages FetchBackupPages FetchEntries StreamCheckpoint CompareHash ReadIndex
 	WatchCluster Stats Tunnel Join Promise InstallKey`)
 
 func TestEveryMethodIsAuditedOrHarmless(t *testing.T) {

@@ -80,7 +80,7 @@ func TestBackupIsConsistentAndOmitsDeletedAndExpiredRecords(t *testing.T) {
 	plan, one := r.planBackup("").ok(t), r.planBackup("orders").ok(t)
 	call(r.alice.ProduceBatch(r.ctx, both)).ok(t)
 	require.Len(t, plan.Topics, 4)
-	require.EqualValues(t, time.Hour, plan.Topics[0].RetainNanos)
+	require.EqualValues(t, time.Hour, plan.Topics[0].Settings.RetainNanos)
 	require.Equal(t, []string{"aged 0+1", "orders 1+1", "aged 1+1", "orders 2+2"}, r.fetchBackup(plan).ok(t))
 	one.Topics[0].Next--
 	require.Equal(t, []string{"orders 1+1", "orders 2+1"}, r.fetchBackup(one).ok(t))

@@ -25,10 +25,10 @@ import (
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
 
-// notForOnePartition are the methods with a field topic that are writes, cover all partitions, or read only "default".
+// notForOnePartition are the methods with a field topic that are writes, cover all partitions, or refuse that field.
 var notForOnePartition = strings.Fields(`Topics/Produce Topics/ProduceStream Topics/ProduceBatchStream Jobs/Schedule Jobs/Add Keys/Append Keys/Delete
-	Topics/CreateTopic Topics/SetTopic Topics/DeleteTopic Node/PlanBackupPages
-	Node/Fetch Node/FetchStream Node/Offsets Groups/List Groups/Reset Transactions/List`)
+	Topics/CreateTopic Topics/SetTopic Topics/DeleteTopic Topics/GetErasure Node/PlanBackupPages
+	Groups/List Groups/Reset Transactions/List`)
 
 // coversAllPartitions are the methods that take a bare name too, each with its variant of requestVariants.
 var coversAllPartitions = strings.Fields(`Topics/ListCursors Topics/DeleteCursor"cursor":"c", Topics/Consume"cursor":"c", Topics/Commit"cursor":"c","done":"DONE",
@@ -46,7 +46,7 @@ var requestVariants = map[string][]string{
 	"Topics/RewindCursor":  {`"cursor":"c",`},
 	"Topics/DeleteCursor":  {`"cursor":"c",`},
 	"Node/HoldCursor":      {`"cursor":"c","done":"DONE",`},
-	"Topics/Erase":         {`"ranges":[{"next":1}],`, `"delete_key":"aw==",`},
+	"Topics/Erase":         {`"ranges":[{"next":1}],`},
 	"Jobs/List":            {``, `"offset":1,`},
 	"Jobs/Find":            {``, `"offset":1,`},
 	"Jobs/Purge":           {``, `"before":0,`},
@@ -170,19 +170,17 @@ func TestGrowingEndsTheWaitingCallsOnTheBareName(t *testing.T) {
 }
 
 // KF10
-func TestAnErasureLearnsOfTheLettersOfEachPartition(t *testing.T) {
+func TestAnErasureFindsTheLettersOfEachPartition(t *testing.T) {
 	r := startTopics(t, "")
 	created := call(r.root.CreateTopic(r.ctx, &logv1.CreateTopicRequest{Topic: "orders", Partitions: 2})).ok(t)
 	for _, name := range []string{"orders:0", "orders:1"} {
 		receipt := r.usePartition(name).Replace("RECEIPT")
 		call(r.root.Ack(r.ctx, &logv1.AckRequest{Topic: name, Queue: "q", Action: logv1.AckAction_ACK_ACTION_GIVE_UP, Receipts: []string{receipt}})).ok(t)
-		require.Equal(t, []string{name + ".dead"}, call(r.root.GetErasure(r.ctx, &logv1.GetErasureRequest{Topic: name})).ok(t).DeadLetters.Topics)
 	}
 	require.IsType(t, apierr.Partitioned{}, call(r.root.Erase(r.ctx, &logv1.EraseRequest{TopicId: created.Id})).refusal(t))
 
 	call(r.root.DeleteTopic(r.ctx, &logv1.DeleteTopicRequest{Topic: "orders"})).ok(t)
 	call(r.root.CreateTopic(r.ctx, &logv1.CreateTopicRequest{Topic: "orders"})).ok(t)
-	require.Equal(t, apierr.Partitioned{Topic: "orders.dead", Partitions: 2}, call(r.root.GetErasure(r.ctx, &logv1.GetErasureRequest{Topic: "orders"})).refusal(t))
 	erased := call(r.root.Erase(r.ctx, &logv1.EraseRequest{Topic: "orders", All: true})).ok(t).GetTopics()
 	require.Equal(t, "orders:1.dead", erased[len(erased)-1].GetTopic(), "it has lost its partition")
 }

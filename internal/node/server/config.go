@@ -44,11 +44,8 @@ const (
 	ageGrace = time.Minute
 	// maxHeaderBytes bounds the header list of a request.
 	maxHeaderBytes = 16 << 10
-	// maxMessageBytes is more than the largest batch, so that a batch somewhat
-	// over its limit gets an error that names the cause.
-	maxMessageBytes = 4 << 20
 	// maxCopyBytes lets a mirror's request have a large record besides its ordinary batches.
-	maxCopyBytes = maxMessageBytes + record.MaxLargePart
+	maxCopyBytes = produce.MaxMessage + record.MaxLargePart
 	// The windows are fixed, since measuring the bandwidth would cost a ping for each lone call.
 	streamWindowBytes = 1 << 20
 	connWindowBytes   = 4 << 20

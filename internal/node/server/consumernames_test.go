@@ -131,7 +131,6 @@ func producesWith(token, action string) (calls []namedCall) {
 		{"Jobs/Add", `"jobs":[{` + one + `}],` + done},
 		{"Keys/Append", `"parts":[{` + part + `}],` + done},
 		{"Node/Append", producer + done + `}]`},
-		{"Node/AppendKeys", producer + done + `}]`},
 	} {
 		calls = append(calls, namedCall{c[0], c[1], "produce " + action, anyForm})
 	}
@@ -143,15 +142,15 @@ var namesNoConsumer = strings.Fields(`
 	Log/Produce Log/ProduceStream Log/Consume Log/ConsumeStream Log/GetOffsets Log/GetServers
 	Topics/ProduceBatchStream Topics/GetOffsets Topics/ListTopics Jobs/GetOffsets
 	Keys/Get Keys/Read Keys/GetMany Keys/ReadRange Keys/Delete
-	Node/FetchKey Node/FetchKeys Node/FetchKeyRange Node/GatherKeys Node/Fetch Node/FetchTopic Node/FetchStream
-	Node/FetchTopicStream Node/Offsets Node/TopicOffsets Kafka/FetchPartitions Kafka/ListOffsets Kafka/DescribeTopics
+	Node/FetchKey Node/FetchKeys Node/FetchKeyRange Node/GatherKeys Node/FetchTopic
+	Node/FetchTopicStream Node/TopicOffsets Kafka/FetchPartitions Kafka/ListOffsets Kafka/DescribeTopics
 	Transactions/List Transactions/Abort Kafka/DescribeTransactions
 
 	Topics/ListCursors Topics/ListQueues Groups/List Kafka/ListGroups
-	Node/PlanBackupPages Node/FetchBackup Node/FetchBackupPages
+	Node/PlanBackupPages Node/FetchBackupPages
 
 	Topics/CreateTopic Topics/SetTopic Topics/TrimTopic Topics/DeleteTopic Topics/Erase Topics/GetErasure Kafka/ChangeTopics
-	Mirror/ReadPages Mirror/Describe Mirror/DescribePages Mirror/Copy Mirror/ChangeLink Mirror/ChangeCopies Mirror/StartTopic
+	Mirror/ReadPages Mirror/DescribePages Mirror/Copy Mirror/ChangeLink Mirror/ChangeCopies Mirror/StartTopic
 
 	Node/ReadIndex Node/WatchCluster Node/Stats Node/Join Node/Promise Node/TransferLeadership Node/Upgrade Node/RemovePeer Node/ForceVote
 	Node/FetchEntries Node/StreamCheckpoint Node/CompareHash Node/ListKeys Node/InstallKey Node/UseKey Node/RemoveKey Node/Tunnel
@@ -182,7 +181,7 @@ func hasConsumerField(m protoreflect.MessageDescriptor) bool {
 
 func TestEveryMethodIsTestedForConsumerNamesOrNeedsNone(t *testing.T) {
 	// A backup only reads. A mirror that copies done tokens needs admin on *, and a Kafka batch may have none.
-	isHarmless := []string{"Node/FetchBackup", "Node/FetchBackupPages", "Mirror/Copy", "Node/AppendKafka"}
+	isHarmless := []string{"Node/FetchBackupPages", "Mirror/Copy", "Node/AppendKafka"}
 	for short, method := range methodsByShortName(t) {
 		if strings.HasPrefix(string(method.FullName()), "grpc.") {
 			continue

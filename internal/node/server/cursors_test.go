@@ -148,7 +148,6 @@ func TestAStreamIssuesTheTokensOfSingleReads(t *testing.T) {
 	stream := call(r.alice.ConsumeStream(r.ctx, ofPartition(billing("")))).ok(t)
 	hold := call(r.proxy().HoldCursor(r.ctx, &nodev1.HoldCursorRequest{Topic: "orders", Cursor: "billing"})).ok(t)
 	held := call(hold.Recv()).ok(t)
-	require.True(t, held.RecordChecks)
 	r.fill("orders", "b")
 	r.fill("orders", "c")
 	for range 3 {

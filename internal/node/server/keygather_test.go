@@ -27,8 +27,11 @@ import (
 type gatherStream = grpc.ServerStreamingClient[nodev1.GatherKeysResponse]
 
 func (r keyRig) readOf(req proto.Message) *nodev1.GatheredRead {
-	_, isHistory := req.(*logv1.ReadKeyRequest)
-	return &nodev1.GatheredRead{Fetch: &nodev1.FetchKeyRequest{Request: call(proto.Marshal(req)).ok(r.t), History: isHistory}}
+	kind := nodev1.KeyRead_KEY_READ_GET
+	if _, isHistory := req.(*logv1.ReadKeyRequest); isHistory {
+		kind = nodev1.KeyRead_KEY_READ_HISTORY
+	}
+	return &nodev1.GatheredRead{Fetch: &nodev1.FetchKeyRequest{Request: call(proto.Marshal(req)).ok(r.t), Read: kind}}
 }
 
 func (r keyRig) getOf(key string) *nodev1.GatheredRead {

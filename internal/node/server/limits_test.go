@@ -39,7 +39,7 @@ func TestMessagesAreBounded(t *testing.T) {
 	ctx := metadata.AppendToOutgoingContext(ctxOf(t), "logd-original-principal", "alice", "logd-locations", "true")
 	s, err := nodev1.NewNodeClient(cc).Append(ctx)
 	require.NoError(t, err)
-	_ = s.Send(&nodev1.AppendRequest{Parts: []*nodev1.Part{{Records: make([]byte, 4<<20)}}}) // it may end before it is all sent
+	_ = s.Send(&nodev1.AppendRequest{Count: 1, Parts: []*nodev1.Part{{Topic: "default", Count: 1, Records: make([]byte, 4<<20)}}}) // it may end before it is all sent
 	_, err = s.Recv()
 	require.Equal(t, codes.InvalidArgument, status.Code(err), "%v", err)
 	require.ErrorContains(t, err, "4194304", "the limit is named")

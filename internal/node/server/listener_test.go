@@ -253,7 +253,7 @@ func TestUnknownMethod(t *testing.T) {
 func TestMalformedProtobufIsInvalid(t *testing.T) {
 	r := start(t)
 	cc := r.dial(tlsconf.RoleAdmin, "root")
-	for _, method := range []string{"/log.v1.Log/Produce", "/log.v1.Log/Consume", "/log.v1.Log/GetOffsets", "/node.v1.Node/Fetch", "/node.v1.Node/RemovePeer"} {
+	for _, method := range []string{"/log.v1.Log/Produce", "/log.v1.Log/Consume", "/log.v1.Log/GetOffsets", "/node.v1.Node/FetchTopic", "/node.v1.Node/RemovePeer"} {
 		var resp rawBytes
 		err := cc.Invoke(ctxOf(t), method, rawBytes{0x0a, 0xff, 0xff}, &resp, forceRaw)
 		require.Equal(t, codes.InvalidArgument, status.Code(err), "%s: %v", method, err)

@@ -14,8 +14,6 @@ import (
 	"github.com/logd-io/logd/internal/base/limits/throttle"
 	"github.com/logd-io/logd/internal/base/limits/throttle/throttletest"
 	"github.com/logd-io/logd/internal/node/server"
-	"github.com/logd-io/logd/internal/replica"
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -42,26 +40,23 @@ func untimed(values ...string) *nodev1.Part {
 	return p
 }
 
-func TestAFrameIsKeptFromFormat6OnAndReadsLikeItsRecords(t *testing.T) {
-	t.Parallel()
-	for _, format := range []int{entry.Format5, entry.Format6} {
-		r := startReplicaRig(t, onlyOrders, func(c *replica.Config) { c.FirstFormat = format })
-		parts := []*nodev1.Part{untimed("first"), asFrame(untimed(bulky, "a")), asFrame(untimed(bulky + "b"))}
-		// The second attempt is a resend after a failover.
-		for _, isResent := range []bool{false, true} {
-			resp := sendParts(t, r.append(), 0, parts...).ok(t)
-			require.Equal(t, isResent, resp.GetDuplicate())
-			require.Equal(t, []any{0, 1, 3}, outcomes(t, resp))
-			require.False(t, resp.Parts[0].GetKeptFrame())
-			require.Equal(t, format == entry.Format6, resp.Parts[1].GetKeptFrame())
-		}
-		require.True(t, slices.Equal([]string{"first", bulky, "a", bulky + "b"}, r.all("orders")))
-		for offset := range uint64(4) {
-			req := &logv1.TopicConsumeRequest{Topic: "orders", Offset: offset, WithTimes: true}
-			rec := call(r.root.Consume(r.ctx, req)).ok(t).GetRecord()
-			require.Positive(t, rec.GetTimestamp())
-			require.Equal(t, rec.GetAppendTime(), rec.GetTimestamp())
-		}
+func TestAFrameIsKeptAndReadsLikeItsRecords(t *testing.T) {
+	r := startTopics(t, onlyOrders)
+	parts := []*nodev1.Part{untimed("first"), asFrame(untimed(bulky, "a")), asFrame(untimed(bulky + "b"))}
+	// The second attempt is a resend after a failover.
+	for _, isResent := range []bool{false, true} {
+		resp := sendParts(t, r.append(), 0, parts...).ok(t)
+		require.Equal(t, isResent, resp.GetDuplicate())
+		require.Equal(t, []any{0, 1, 3}, outcomes(t, resp))
+		require.False(t, resp.Parts[0].GetKeptFrame())
+		require.True(t, resp.Parts[1].GetKeptFrame())
+	}
+	require.True(t, slices.Equal([]string{"first", bulky, "a", bulky + "b"}, r.all("orders")))
+	for offset := range uint64(4) {
+		req := &logv1.TopicConsumeRequest{Topic: "orders", Offset: offset, WithTimes: true}
+		rec := call(r.root.Consume(r.ctx, req)).ok(t).GetRecord()
+		require.Positive(t, rec.GetTimestamp())
+		require.Equal(t, rec.GetAppendTime(), rec.GetTimestamp())
 	}
 }
 

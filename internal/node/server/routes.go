@@ -3,7 +3,6 @@ package server
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -78,7 +77,7 @@ func routes(cfg *Config, streams *call.Supervisor, tracker *progress.Tracker, er
 	repairs := cluster.NewRepairs(rep, streams)
 	keys := &cluster.Keys{Keyring: cfg.Keyring, Logger: cfg.Logger}
 
-	all := handlers{
+	return handlers{
 		logv1.Log_Produce_FullMethodName:       raw(writes.Produce(writes.ParseLogRecord)),
 		logv1.Log_ProduceStream_FullMethodName: rawStream(writes.ProduceStream(writes.ParseLogRecord)),
 		logv1.Log_Consume_FullMethodName:       raw(reads.ConsumeLog),
@@ -126,10 +125,10 @@ func routes(cfg *Config, streams *call.Supervisor, tracker *progress.Tracker, er
 
 		logv1.Jobs_GetOffsets_FullMethodName: unary(managing.GetJobOffsets),
 
-		logv1.Keys_Get_FullMethodName:       raw(reads.Key(false)),
-		logv1.Keys_Read_FullMethodName:      raw(reads.Key(true)),
-		logv1.Keys_GetMany_FullMethodName:   raw(reads.GetManyKeys),
-		logv1.Keys_ReadRange_FullMethodName: raw(reads.ReadKeyRange),
+		logv1.Keys_Get_FullMethodName:       raw(reads.Key(nodev1.KeyRead_KEY_READ_GET)),
+		logv1.Keys_Read_FullMethodName:      raw(reads.Key(nodev1.KeyRead_KEY_READ_HISTORY)),
+		logv1.Keys_GetMany_FullMethodName:   raw(reads.Key(nodev1.KeyRead_KEY_READ_MANY)),
+		logv1.Keys_ReadRange_FullMethodName: raw(reads.Key(nodev1.KeyRead_KEY_READ_RANGE)),
 		logv1.Keys_Append_FullMethodName:    raw(writes.AppendKeys),
 		logv1.Keys_Delete_FullMethodName:    raw(writes.DeleteKey),
 
@@ -141,10 +140,10 @@ func routes(cfg *Config, streams *call.Supervisor, tracker *progress.Tracker, er
 		logv1.Transactions_Abort_FullMethodName: unary(transacting.Abort),
 
 		nodev1.Node_Append_FullMethodName:             rawStream(writes.Append),
-		nodev1.Node_AppendKafka_FullMethodName:        rawStream(writes.AppendKafka),
+		nodev1.Node_AppendKafka_FullMethodName:        rawStream(writes.Append),
 		nodev1.Node_FetchKey_FullMethodName:           unary(reads.FetchKey),
-		nodev1.Node_FetchKeys_FullMethodName:          unary(reads.FetchKeys),
-		nodev1.Node_FetchKeyRange_FullMethodName:      unary(reads.FetchKeyRange),
+		nodev1.Node_FetchKeys_FullMethodName:          fetchKeyAs(reads, nodev1.KeyRead_KEY_READ_MANY),
+		nodev1.Node_FetchKeyRange_FullMethodName:      fetchKeyAs(reads, nodev1.KeyRead_KEY_READ_RANGE),
 		nodev1.Node_GatherKeys_FullMethodName:         rawStream(reads.GatherKeys(errs)),
 		nodev1.Node_FetchTopic_FullMethodName:         unary(reads.FetchTopic),
 		nodev1.Node_FetchTopicStream_FullMethodName:   serverStream(reads.FetchTopicStream),
@@ -196,8 +195,14 @@ func routes(cfg *Config, streams *call.Supervisor, tracker *progress.Tracker, er
 		nodev1.Mirror_ChangeCopies_FullMethodName:  unary(mirrors.ChangeCopies),
 		nodev1.Mirror_StartTopic_FullMethodName:    unary(mirrors.StartTopic),
 	}
-	maps.Copy(all, routesForV5(writes, reads, backups, mirrors))
-	return all
+}
+
+// fetchKeyAs is FetchKey under another name. A proxy of protocol 6 tells the kind of read only by that name.
+func fetchKeyAs(reads *read.Service, kind nodev1.KeyRead) handler {
+	return unary(func(ctx context.Context, req *nodev1.FetchKeyRequest) (*nodev1.FetchKeyResponse, error) {
+		req.Read = kind
+		return reads.FetchKey(ctx, req)
+	})
 }
 
 // consume routes a Topics.Consume by whether it names a cursor.

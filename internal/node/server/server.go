@@ -91,9 +91,12 @@ func New(cfg Config) (*Server, error) {
 			}
 			return s.clients.track(conn)
 		},
-		MaxStreams: int(cfg.MaxConcurrentStreams), MaxMessageBytes: maxMessageBytes, MaxHeaderBytes: maxHeaderBytes,
-		MaxMessageBytesOf: map[string]int{nodev1.Node_AppendKafka_FullMethodName: produce.MaxKafkaMessage, nodev1.Mirror_Copy_FullMethodName: maxCopyBytes},
-		StreamWindow:      streamWindowBytes, ConnWindow: connWindowBytes,
+		MaxStreams: int(cfg.MaxConcurrentStreams), MaxMessageBytes: produce.MaxMessage, MaxHeaderBytes: maxHeaderBytes,
+		MaxMessageBytesOf: map[string]int{
+			nodev1.Node_Append_FullMethodName: produce.MaxKafkaMessage, nodev1.Node_AppendKafka_FullMethodName: produce.MaxKafkaMessage,
+			nodev1.Mirror_Copy_FullMethodName: maxCopyBytes,
+		},
+		StreamWindow: streamWindowBytes, ConnWindow: connWindowBytes,
 		PingTime: pingTime, PingTimeout: pingTimeout, MinPingInterval: minPingInterval,
 		MaxAge: cfg.ConnectionAge, AgeGrace: ageGrace, Workers: streamWorkers,
 		Account:   func(info credentials.AuthInfo) *membudget.Account { return accountOf(memory, info) },

@@ -39,7 +39,6 @@ func requestsWithID(t *testing.T, name string, id, end uint64) map[string][]prot
 		"/log.v1.Topics/DeleteTopic":   {&logv1.DeleteTopicRequest{Topic: name, TopicId: id}},
 		"/log.v1.Topics/Erase": {
 			&logv1.EraseRequest{Topic: name, TopicId: id},
-			&logv1.EraseRequest{Topic: name, TopicId: id, DeleteKey: key},
 			&logv1.EraseRequest{Topic: name, TopicId: id, Ranges: []*logv1.OffsetRange{{Next: 1}}},
 			&logv1.EraseRequest{Topic: name, TopicId: id, Keys: [][]byte{key}},
 			&logv1.EraseRequest{Topic: name, TopicId: id, All: true},
@@ -58,11 +57,8 @@ func requestsWithID(t *testing.T, name string, id, end uint64) map[string][]prot
 		"/node.v1.Node/FetchKeys":        {&nodev1.FetchKeyRequest{Request: call(proto.Marshal(many)).ok(t)}},
 		"/node.v1.Node/FetchKeyRange":    {&nodev1.FetchKeyRequest{Request: call(proto.Marshal(keyRange)).ok(t)}},
 		"/node.v1.Node/FetchKey":         {&nodev1.FetchKeyRequest{Request: call(proto.Marshal(get)).ok(t)}},
-		"/node.v1.Node/Fetch":            {&nodev1.FetchRequest{TopicId: id, WithHoles: true}},
-		"/node.v1.Node/FetchStream":      {&nodev1.FetchRequest{TopicId: id, WithHoles: true}},
 		"/node.v1.Node/FetchTopic":       {fetch},
 		"/node.v1.Node/FetchTopicStream": {fetch},
-		"/node.v1.Node/FetchBackup":      {backup},
 		"/node.v1.Node/FetchBackupPages": {backup},
 		"/node.v1.Mirror/ReadPages":      {read},
 	}
@@ -83,8 +79,8 @@ func hasTopicID(m protoreflect.MessageDescriptor) bool {
 
 func TestEveryRPCWithATopicIDIsTried(t *testing.T) {
 	known := append(slices.Collect(maps.Keys(requestsWithID(t, "", 0, 0))),
-		"/node.v1.Mirror/Copy",                                      // its ids are those of another cluster
-		"/node.v1.Mirror/Describe", "/node.v1.Mirror/DescribePages", // patterns select the topics, and other ids are ignored
+		"/node.v1.Mirror/Copy",          // its ids are those of another cluster
+		"/node.v1.Mirror/DescribePages", // patterns select the topics, and other ids are ignored
 	)
 	for _, desc := range []grpc.ServiceDesc{
 		logv1.Log_ServiceDesc, logv1.Topics_ServiceDesc, logv1.Jobs_ServiceDesc, logv1.Keys_ServiceDesc, nodev1.Node_ServiceDesc, nodev1.Mirror_ServiceDesc,
@@ -142,9 +138,6 @@ func TestATopicIDGrantsNothing(t *testing.T) {
 	for method := range requests("", 0) {
 		name := "orders" + strings.ReplaceAll(method, "/", "-")
 		id := create(name)
-		if method == nodev1.Node_Fetch_FullMethodName || method == nodev1.Node_FetchStream_FullMethodName {
-			id = call(topics.Find("default")).ok(t).ID
-		}
 		for _, req := range requests(name, id)[method] {
 			require.NoError(t, send(method, req), method)
 		}

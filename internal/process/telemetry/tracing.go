@@ -156,7 +156,7 @@ func (t *Tracing) options() []otelgrpc.Option {
 // never end, have none. The batches of an Append stream have spans of their own.
 func isTraced(info *stats.RPCTagInfo) bool {
 	switch info.FullMethodName {
-	case "/node.v1.Node/Append", "/node.v1.Node/AppendKeys", "/node.v1.Node/AppendKafka", "/node.v1.Node/WatchCluster":
+	case "/node.v1.Node/Append", "/node.v1.Node/AppendKafka", "/node.v1.Node/WatchCluster":
 		return false
 	}
 	return !strings.HasPrefix(info.FullMethodName, "/grpc.")

@@ -64,19 +64,6 @@ func TestEveryEncodingCarriesEachPropertyOfATopic(t *testing.T) {
 	require.Equal(t, c, r.Header.Topics[0].Config)
 }
 
-func TestProtocol5HasTheSettingsAsFieldsOfTheirOwn(t *testing.T) {
-	c := record.TopicConfig{
-		RetainAge: 1, RetainSize: 2, KeepUnfinished: true, Keys: record.KeysNewest, TombstoneAge: 3, AppendOnly: true, Partitions: 4,
-		CompactionLag: 5, Compression: record.Zstd,
-	}
-	backup, topic, origin := apiconf.ToNode(c, &nodev1.BackupTopic{}), apiconf.ToNode(c, &nodev1.MirrorTopic{}), apiconf.ToNode(c, &nodev1.MirrorOrigin{})
-	backup.Settings, topic.Settings, origin.Settings = nil, nil, nil
-	for _, m := range []apiconf.NodeMessage{backup, topic, origin} {
-		require.Equal(t, c, apiconf.FromNode(m))
-	}
-	require.Zero(t, apiconf.FromNode((*nodev1.MirrorOrigin)(nil)))
-}
-
 func TestEveryEncodingCarriesEachPropertyOfAQueue(t *testing.T) {
 	c := filled[record.QueueConfig]()
 	update, fields, err := apiconf.FromQueueSettings(apiconf.QueueSettings(c))

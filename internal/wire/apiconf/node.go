@@ -25,15 +25,12 @@ func ToNode[M NodeMessage](c record.TopicConfig, m M) M {
 	}
 	fields := m.ProtoReflect()
 	fields.Set(fields.Descriptor().Fields().ByName("settings"), protoreflect.ValueOfMessage(s.ProtoReflect()))
-	return copyByName(m, s) // for the programs of protocol 5
+	return m
 }
 
 // FromNode returns the configuration in m.
 func FromNode(m NodeMessage) record.TopicConfig {
 	s := m.GetSettings()
-	if s == nil { // from a node of protocol 5
-		s = copyByName(&nodev1.TopicSettings{}, m)
-	}
 	return record.TopicConfig{
 		RetainAge: time.Duration(s.GetRetainNanos()), RetainSize: s.GetRetainBytes(), KeepUnfinished: s.GetKeepUnfinished(),
 		Keys: record.KeyMode(s.GetKeys()), TombstoneAge: time.Duration(s.GetTombstoneNanos()), AppendOnly: s.GetAppendOnly(),

@@ -10,8 +10,7 @@
 //	read offset 7, with Allow(5 MiB)          ──►  Check passes
 //	                                          ◄──  the record
 //
-// Ordinary reads carry nothing extra.
-// The message therefore names the upgrade. In neither case is the record skipped.
+// Ordinary reads carry nothing extra, and the record is never skipped.
 package largerecord
 
 import (

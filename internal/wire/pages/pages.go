@@ -63,9 +63,6 @@ func (w *Writer[M]) CloseRequest(stream interface{ CloseSend() error }) error {
 // Source returns the next page, or io.EOF after the last.
 type Source[M any] func() (*M, error)
 
-// None is the Source of the pages that follow a complete message.
-func None[M any]() (*M, error) { return nil, io.EOF }
-
 // Each passes first and then the rest of the pages to use, until the first error.
 func Each[M any](first *M, rest Source[M], use func(*M) error) (err error) {
 	for page := first; err == nil; page, err = rest() {

@@ -13,9 +13,6 @@ const (
 	MetadataPosition = "logd-position"
 	// MetadataLogTopic is the topic that the server's service Log writes. Servers send it in the header of ProduceBatchStream.
 	MetadataLogTopic = "logd-log-topic"
-	// MetadataStreamWaits is "true" in the header of ProduceBatchStream if the server slows its streams down while they
-	// have too much in flight. The clients of protocol 5 read it.
-	MetadataStreamWaits = "logd-stream-waits"
 
 	// MetadataPrincipal is the principal on whose behalf a proxy calls, percent-encoded. Nodes trust this value only
 	// from proxies, so a proxy never forwards what a client sends under this name.
@@ -27,9 +24,6 @@ const (
 	// MetadataMaxRecordSize is the size of the largest record that a node accepts, in bytes.
 	// Nodes send it to proxies in the header of an Append stream.
 	MetadataMaxRecordSize = "logd-max-record-size"
-	// MetadataLargeBatches in that header says that the node delays the stream during a backlog, so its batches may grow.
-	// The proxies of protocol 5 need it.
-	MetadataLargeBatches = "logd-large-batches"
 	// MetadataSentAt marks an Append stream whose first batch begins an epoch and may be in the log already. It
 	// is a position that the log had reached before the proxy first sent that batch.
 	MetadataSentAt = "logd-sent-at"
@@ -39,7 +33,7 @@ const (
 	// with ResourceExhausted instead of leasing more.
 	MetadataSizeLimit = "logd-size-limit"
 	// MetadataReader is the id under which a proxy's Consume takes a cursor's turn, unless its token has one. All retries of a
-	// call share it. A proxy that omits it cannot parse topic tokens.
+	// call share it. A proxy that omits it is too old.
 	MetadataReader = "logd-reader"
 	// MetadataBatchStart, in a proxy's Consume, offers to read the batch from a follower. If the leader accepts, it responds with no
 	// record. Its trailer then has two values under this name: the bookmark and the min_index for that read.
@@ -57,6 +51,6 @@ const (
 // it to route leader-only calls.
 const HealthLeader = "leader"
 
-// MetadataRawRequestID is MetadataRequestID from a proxy to a node. An HTTP client's id can have bytes that gRPC sends only
-// under a binary name.
+// MetadataRawRequestID is MetadataRequestID from a proxy to a node. A proxy of protocol 6 passes jobs on with it until it has
+// learnt the cluster's format. An HTTP client's id can have bytes that gRPC sends only under a binary name.
 const MetadataRawRequestID = MetadataRequestID + "-bin"

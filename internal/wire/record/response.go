@@ -14,7 +14,6 @@ const (
 	consumeResponseSkipped = 4
 	consumeResponseClean   = 5
 	consumeResponseHoleEnd = 6
-	consumeResponseBatches = 7
 	responseDuplicate      = 2
 
 	receiveResponseDeliveries = 1
@@ -46,9 +45,6 @@ func AppendDuplicate(b []byte, isDuplicate bool) []byte {
 	}
 	return appendNumber(b, responseDuplicate, 1)
 }
-
-// AppendBatchTokens sets the field "batch_tokens" of a log.v1.ConsumeResponse.
-func AppendBatchTokens(b []byte) []byte { return appendNumber(b, consumeResponseBatches, 1) }
 
 // ConsumeResponseSize returns the size of a log.v1.ConsumeResponse with a record of size
 // bytes at offset.

@@ -54,7 +54,7 @@ func EncodeCursorBatch(ctx context.Context, req *logv1.TopicConsumeRequest, b *c
 			rest.BatchTokens = b.Partitions == 1
 			if b.Partitions > 1 {
 				rest.Partition = new(uint32(rec.Partition))
-				rest.BatchEnd = uint64(rec.Offset + 1) // so the clients of v0.5.0 open no stream, which would break the order
+				rest.BatchEnd = uint64(rec.Offset + 1) // a stream of this partition alone would break the order
 			}
 			continue
 		}

@@ -20,11 +20,16 @@ import (
 	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/replica/store/pack"
 	"github.com/logd-io/logd/internal/wire/kafkaerr"
+	"github.com/logd-io/logd/internal/wire/protocol"
 	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/internal/wire/recorderr"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/commitlog"
 )
+
+// ErrProxyTooOld is protocol.TooOld for a proxy's read or append, as an invalid request. The proxy would take a failed
+// precondition for the failure of this node, retry for ever, and tell its client only that no node responds.
+var ErrProxyTooOld error = apierr.Invalid{Why: protocol.TooOld("this proxy").Error()}
 
 // bucketRetryAfter is the retry delay for a call whose records the node has requested from the bucket.
 const bucketRetryAfter = 100 * time.Millisecond
@@ -259,7 +264,7 @@ func consumerRefusal(e *dispatch.RefusedError) error {
 		return apierr.Invalid{Field: "done", Why: e.String() + " has not delivered this record"}
 	case v == machine.OnePartitionOnly:
 		return apierr.Invalid{Field: "queue", Why: fmt.Sprintf(
-			"topic %q has several partitions, which share a queue's rate_limit and cron; set those by the bare name, in format 6 or later", record.BaseTopic(e.Topic))}
+			"topic %q has several partitions, which share a queue's rate_limit and cron; set those by the bare name", record.BaseTopic(e.Topic))}
 	case v == machine.CompactsJobs:
 		return apierr.Precondition{Why: fmt.Sprintf("topic %q or that of its dead letters keeps only the newest record of each key, so a queue would lose jobs; "+
 			"use a cursor, or change the mode with logd topic set -keys history", e.Topic)}

@@ -50,14 +50,12 @@ func (s *Service) ConsumeCursor(ctx context.Context, req *logv1.TopicConsumeRequ
 		MaxRecords: int(min(req.GetMaxRecords(), math.MaxInt32)), Patience: call.Millis(req.GetTakeOverAfterMs()),
 	}
 	if by.Identity.Role == tlsconf.RoleProxy {
-		if !req.GetWithHoles() { // its client would take a tombstone for an empty value
+		ids := metadata.ValueFromIncomingContext(ctx, record.MetadataReader)
+		if len(ids) == 0 { // it could not parse a token for several partitions
 			return nil, protocol.TooOld("this proxy")
 		}
-		ids := metadata.ValueFromIncomingContext(ctx, record.MetadataReader)
-		for _, id := range ids {
-			reader, _ := strconv.ParseUint(id, 10, 32) // 0 gets a random id
-			ask.Reader = uint32(reader)
-		}
+		reader, _ := strconv.ParseUint(ids[0], 10, 32) // 0 gets a random id
+		ask.Reader = uint32(reader)
 		ask.MayDelegate = metadata.ValueFromIncomingContext(ctx, record.MetadataBatchStart) != nil
 	}
 	return s.longPoll(ctx, by, req.GetWaitMs(), func(ctx context.Context, wait time.Duration) (pollResult, error) {
@@ -153,8 +151,7 @@ func (s *Service) acquire(ctx context.Context, by call.Caller, req ownershipRequ
 // stuck in a send.
 func (s *Service) withOwnership(stream grpc.ServerStream, req ownershipRequest, asksForAll bool, work func(context.Context, *call.Sender, *dispatch.Hold) error) error {
 	permit := s.permitConsumer
-	// Before format 6, no token covers several partitions.
-	readsAll := asksForAll && cursorOf(req).isBare() && s.Catalog.Format() >= entry.Format6
+	readsAll := asksForAll && cursorOf(req).isBare()
 	if readsAll {
 		permit = s.permitWhole
 	}
@@ -188,7 +185,7 @@ func (s *Service) HoldCursor(stream grpc.ServerStream) error {
 	return s.withOwnership(stream, &req, req.GetAllPartitions(), func(ctx context.Context, snd *call.Sender, h *dispatch.Hold) error {
 		start := &nodev1.HoldCursorResponse{
 			TopicId: h.Topic.ID, Epoch: h.At.Epoch, Offset: uint64(h.At.Offset), Skipped: h.Skipped, Position: uint64(h.Topic.Position),
-			RecordChecks: true, CleanOffset: uint64(h.Clean),
+			CleanOffset: uint64(h.Clean),
 		}
 		if h.Cursor.IsWhole {
 			start.Partitions = uint32(len(h.Cursor.Partitions))

@@ -93,7 +93,6 @@ func (s *Service) SetQueue(ctx context.Context, req *logv1.SetQueueRequest) (*lo
 		change.Op = entry.Ensure
 	}
 	var err error
-	// A client of protocol 5 probes with an invalid request, and relies on this check coming before that of the name.
 	change.QueueConfig, change.Fields, err = apiconf.FromQueueSettings(req.GetSettings())
 	if err != nil {
 		return nil, err

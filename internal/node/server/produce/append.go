@@ -15,12 +15,14 @@ import (
 	"github.com/logd-io/logd/internal/node/server/call"
 	"github.com/logd-io/logd/internal/replica"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
-	"github.com/logd-io/logd/internal/wire/protocol"
 	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/internal/wire/recorderr"
 )
 
 const (
+	// MaxMessage is the size of the largest message, except for MaxKafkaMessage. It exceeds the largest batch, so that a batch
+	// somewhat over its limit gets an error that names the cause.
+	MaxMessage = 4 << 20
 	// appendWindow and appendBytes limit the unacknowledged batches of an Append stream. A proxy sends at
 	// most five, each of up to 1 MiB. A larger Kafka batch is in flight alone.
 	appendWindow = 16
@@ -31,18 +33,15 @@ const (
 	maxAppendDelay = time.Second
 )
 
-// Append handles Node.Append.
-func (s *Service) Append(stream grpc.ServerStream) error { return s.serveAppend(stream, false) }
-
-// serveAppend serves a proxy's stream of batches. Their principal hash is fixed when the stream opens.
-func (s *Service) serveAppend(stream grpc.ServerStream, isKafka bool) error {
+// Append handles Node.Append, a proxy's stream of batches. Their principal hash is fixed when the stream opens.
+func (s *Service) Append(stream grpc.ServerStream) error {
 	by := call.CallerOf(stream.Context())
 	principalHash := by.PrincipalHash()
 	sentAt := sentAtOf(stream.Context())
 	if len(metadata.ValueFromIncomingContext(stream.Context(), record.MetadataLocations)) == 0 {
-		return protocol.TooOld("this proxy") // it would report wrong offsets for a topic with several partitions
+		return call.ErrProxyTooOld // it would report wrong offsets for a topic with several partitions
 	}
-	if err := stream.SetHeader(metadata.Pairs(record.MetadataMaxRecordSize, strconv.Itoa(s.MaxRecordBytes), record.MetadataLargeBatches, "true")); err != nil {
+	if err := stream.SetHeader(metadata.Pairs(record.MetadataMaxRecordSize, strconv.Itoa(s.MaxRecordBytes))); err != nil {
 		return err
 	}
 	var r record.AppendRequest // from measure to prepare
@@ -52,10 +51,10 @@ func (s *Service) serveAppend(stream grpc.ServerStream, isKafka bool) error {
 			if err != nil {
 				return 0, recorderr.Refusal("", err)
 			}
-			return decodedSize(in, r.Parts, isKafka)
+			return decodedSize(in, r.Parts)
 		},
 		prepare: func(ctx context.Context, _ []byte) (write, error) {
-			w, err := s.prepareAppend(ctx, by, &r, isKafka)
+			w, err := s.prepareAppend(ctx, by, &r)
 			r = record.AppendRequest{} // an idle stream keeps no message
 			w.batch.Principal = by.Principal
 			w.batch.PrincipalHash = principalHash
@@ -92,8 +91,8 @@ func sentAtOf(ctx context.Context) *record.Position {
 
 // prepareAppend converts an AppendRequest to a write. It checks the records although the proxy has already done so,
 // since a record cannot be taken out of the log again.
-func (s *Service) prepareAppend(ctx context.Context, by call.Caller, r *record.AppendRequest, isKafka bool) (w write, err error) {
-	if err := checkMethod(r.Parts, isKafka); err != nil {
+func (s *Service) prepareAppend(ctx context.Context, by call.Caller, r *record.AppendRequest) (w write, err error) {
+	if err := checkOneKind(r.Parts); err != nil {
 		return w, err
 	}
 	// A bad frame ends the stream, since no client is at fault. The proxy then builds its batches again from their records.

@@ -3,8 +3,6 @@ package produce
 import (
 	"fmt"
 
-	"google.golang.org/grpc"
-
 	"github.com/logd-io/logd/internal/node/server/call"
 	"github.com/logd-io/logd/internal/replica"
 	"github.com/logd-io/logd/internal/wire/kafkaerr"
@@ -12,15 +10,12 @@ import (
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
-// MaxKafkaMessage is the size of the largest message of Node.AppendKafka. It exceeds the largest batch, so that a batch
+// MaxKafkaMessage is the size of the largest message with a Kafka client's batch. It exceeds the largest batch, so that a batch
 // somewhat too large is refused by itself, and not with its stream.
 const MaxKafkaMessage = record.MaxKafkaBatch + 1<<20
 
 // maxLengthBytes is the most that the length before a record takes. record.Overhead includes it.
 const maxLengthBytes = 4
-
-// AppendKafka handles Node.AppendKafka.
-func (s *Service) AppendKafka(stream grpc.ServerStream) error { return s.serveAppend(stream, true) }
 
 // recordLimit returns the size of the largest record that a group may have. For a Kafka client, the replica then applies the
 // limit of the topic. An operator who has lowered log.max_record_size means every protocol.
@@ -31,11 +26,14 @@ func (s *Service) recordLimit(group []record.Part) int {
 	return record.MaxLargeBytes
 }
 
-// checkMethod refuses parts that do not belong on their method.
-func checkMethod(parts []record.Part, isKafka bool) error {
+// isKafkaBatch reports whether a batch is from Kafka's clients. It goes by the first group.
+func isKafkaBatch(parts []record.Part) bool { return len(parts) > 0 && parts[0].Kafka != nil }
+
+// checkOneKind refuses a batch with groups both of Kafka's clients and of others, since their size limits differ.
+func checkOneKind(parts []record.Part) error {
 	for at, group := range record.Groups(parts) {
-		if isMarked := group[0].Kafka != nil; isMarked != isKafka {
-			return apierr.Invalid{Field: fmt.Sprintf("parts[%d].kafka", at), Why: "each group must set it on AppendKafka, and none on another method"}
+		if isKafkaBatch(group) != isKafkaBatch(parts) {
+			return apierr.Invalid{Field: fmt.Sprintf("parts[%d].kafka", at), Why: "all groups of a batch must set it, or none"}
 		}
 	}
 	return nil

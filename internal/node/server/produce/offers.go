@@ -18,12 +18,15 @@ const maxDecodedMessage = 2 * entry.MaxBatchBytes
 
 // decodedSize returns the size that a message would have without compression. It goes by what the parts declare, and refuses
 // sizes that no batch may have, before any memory is spent on them.
-func decodedSize(in []byte, parts []record.Part, isKafka bool) (int, error) {
+func decodedSize(in []byte, parts []record.Part) (int, error) {
 	limit := maxDecodedMessage
-	if isKafka {
+	if isKafkaBatch(parts) {
 		limit = MaxKafkaMessage
 	}
 	size := len(in)
+	if size > MaxMessage && !isKafkaBatch(parts) { // gRPC's limit is that for Kafka's batches
+		return 0, apierr.Invalid{Field: "parts", IsTooLarge: true, Why: fmt.Sprintf("a batch of %d bytes exceeds the limit of %d; send smaller batches", size, MaxMessage)}
+	}
 	for i := range parts {
 		o := parts[i].Offer
 		if o == nil {

@@ -9,7 +9,6 @@ import (
 
 	"github.com/logd-io/logd/internal/base/syntax"
 	"github.com/logd-io/logd/internal/node/server/call"
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/internal/wire/recorderr"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -74,12 +73,12 @@ func (s *Service) checkRetained(p *record.Part, delay time.Duration) error {
 	switch {
 	case age <= 0 || delay < age:
 		return nil
-	case p.If != nil && (p.If.Expect != record.ExpectAbsent || s.Catalog.Format() < entry.Format6):
+	case p.If != nil && p.If.Expect != record.ExpectAbsent:
 		// The condition would not see the pinned job, so a second job could meet it too.
 		remedy = "its key would expire first, even with -keep-unfinished; " + remedy
 	case t.KeepsUnfinished():
 		return nil
-	case !t.Config.HasOwnRetention() && s.Catalog.Format() >= entry.Format6:
+	case !t.Config.HasOwnRetention():
 		if first, _ := s.Catalog.Find(record.BaseTopic(p.Topic)); first.DeletedQueues == "" {
 			return nil // the job waits for the topic's first queue
 		}

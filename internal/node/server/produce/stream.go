@@ -27,7 +27,7 @@ func (s *Service) ProduceBatchStream(stream grpc.ServerStream) error {
 		// A proxy that passes this method through would hide no failover, and advance no session.
 		return protocol.TooOld("this proxy")
 	}
-	if err := stream.SetHeader(metadata.Pairs(record.MetadataLogTopic, record.DefaultTopic, record.MetadataStreamWaits, "true")); err != nil {
+	if err := stream.SetHeader(metadata.Pairs(record.MetadataLogTopic, record.DefaultTopic)); err != nil {
 		return err
 	}
 	return s.serveStream(stream, s.parseTopicRecords, func(out []byte, r replica.Result) []byte {

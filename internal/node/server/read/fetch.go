@@ -13,7 +13,6 @@ import (
 	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/replica/store/pack"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
-	"github.com/logd-io/logd/internal/wire/protocol"
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
@@ -55,8 +54,8 @@ func (s *Service) beginFetch(ctx context.Context, req *nodev1.FetchRequest) (*fe
 	if err != nil {
 		return nil, err
 	}
-	if !req.GetWithHoles() { // it would take a tombstone for an empty value, and a hole for corruption
-		return nil, protocol.TooOld("this proxy or logd backup")
+	if req.GetIsTooOld() {
+		return nil, call.ErrProxyTooOld
 	}
 	q.isProxy = true
 	q.withHoles = true

@@ -129,7 +129,7 @@ func (g *gatherCall) admit(index int, req *nodev1.FetchKeyRequest) (*keyCall, er
 			return nil, err
 		}
 	}
-	return g.s.parseForProxy(g.by, req, parserOf(req.GetHistory()))
+	return g.s.parseForProxy(g.by, req)
 }
 
 func (g *gatherCall) run(ctx context.Context, r gatheredRead) {

@@ -11,6 +11,7 @@ import (
 	"github.com/logd-io/logd/internal/node/server/call"
 	"github.com/logd-io/logd/internal/replica/store/catalog"
 	"github.com/logd-io/logd/internal/replica/store/pack"
+	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -25,15 +26,19 @@ const (
 	resultsField protowire.Number = 1 // of a GetManyKeysResponse
 )
 
-// keyParser decodes the request of one method of Keys, and sets k.readPage and k.encode.
-type keyParser func(k *keyCall, in *call.Frame) error
-
-// parserOf returns the parser of Keys.Read if history is true, and otherwise that of Keys.Get.
-func parserOf(history bool) keyParser {
-	if history {
-		return parseRead
+// parse decodes the request of one method of Keys, and sets k.readPage and k.encode.
+func (k *keyCall) parse(kind nodev1.KeyRead, in *call.Frame) error {
+	switch kind {
+	case nodev1.KeyRead_KEY_READ_GET:
+		return parseGet(k, in)
+	case nodev1.KeyRead_KEY_READ_HISTORY:
+		return parseRead(k, in)
+	case nodev1.KeyRead_KEY_READ_MANY:
+		return parseGetMany(k, in)
+	case nodev1.KeyRead_KEY_READ_RANGE:
+		return parseReadRange(k, in)
 	}
-	return parseGet
+	return apierr.Invalid{Field: "read", Why: fmt.Sprintf("this node knows no read of kind %d; upgrade it", kind)}
 }
 
 func parseGet(k *keyCall, in *call.Frame) error {

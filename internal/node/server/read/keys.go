@@ -37,41 +37,14 @@ type keyCall struct {
 	pageClean record.Offset // the clean offset of a strict read
 }
 
-// Key returns the handler of Keys.Read if history is true, and otherwise that of Keys.Get.
-func (s *Service) Key(history bool) func(context.Context, *call.Frame) (*call.Frame, error) {
-	return func(ctx context.Context, in *call.Frame) (*call.Frame, error) {
-		return s.keyForClient(ctx, in, parserOf(history))
-	}
+// Key returns the handler of a read of the service Keys.
+func (s *Service) Key(kind nodev1.KeyRead) func(context.Context, *call.Frame) (*call.Frame, error) {
+	return func(ctx context.Context, in *call.Frame) (*call.Frame, error) { return s.keyForClient(ctx, in, kind) }
 }
 
-// GetManyKeys handles Keys.GetMany.
-func (s *Service) GetManyKeys(ctx context.Context, in *call.Frame) (*call.Frame, error) {
-	return s.keyForClient(ctx, in, parseGetMany)
-}
-
-// ReadKeyRange handles Keys.ReadRange.
-func (s *Service) ReadKeyRange(ctx context.Context, in *call.Frame) (*call.Frame, error) {
-	return s.keyForClient(ctx, in, parseReadRange)
-}
-
-// FetchKey handles Node.FetchKey.
-func (s *Service) FetchKey(ctx context.Context, req *nodev1.FetchKeyRequest) (*nodev1.FetchKeyResponse, error) {
-	return s.keyForProxy(ctx, req, parserOf(req.GetHistory()))
-}
-
-// FetchKeys handles Node.FetchKeys.
-func (s *Service) FetchKeys(ctx context.Context, req *nodev1.FetchKeyRequest) (*nodev1.FetchKeyResponse, error) {
-	return s.keyForProxy(ctx, req, parseGetMany)
-}
-
-// FetchKeyRange handles Node.FetchKeyRange.
-func (s *Service) FetchKeyRange(ctx context.Context, req *nodev1.FetchKeyRequest) (*nodev1.FetchKeyResponse, error) {
-	return s.keyForProxy(ctx, req, parseReadRange)
-}
-
-func (s *Service) keyForClient(ctx context.Context, in *call.Frame, parse keyParser) (*call.Frame, error) {
+func (s *Service) keyForClient(ctx context.Context, in *call.Frame, kind nodev1.KeyRead) (*call.Frame, error) {
 	k := &keyCall{readCall: readCall{s: s, by: call.CallerOf(ctx)}}
-	if err := parse(k, in); err != nil {
+	if err := k.parse(kind, in); err != nil {
 		return nil, err
 	}
 	out, err := pack.Await(ctx, k.bucketWait(), func() ([]byte, error) { return k.respond(ctx, 0, progress.LinearizableTimeout) })
@@ -84,17 +57,18 @@ func (s *Service) keyForClient(ctx context.Context, in *call.Frame, parse keyPar
 	return call.Response(out), k.translateError(err)
 }
 
-func (s *Service) keyForProxy(ctx context.Context, req *nodev1.FetchKeyRequest, parse keyParser) (*nodev1.FetchKeyResponse, error) {
-	k, err := s.parseForProxy(call.CallerOf(ctx), req, parse)
+// FetchKey handles Node.FetchKey.
+func (s *Service) FetchKey(ctx context.Context, req *nodev1.FetchKeyRequest) (*nodev1.FetchKeyResponse, error) {
+	k, err := s.parseForProxy(call.CallerOf(ctx), req)
 	if err != nil {
 		return nil, err
 	}
 	return k.respondToProxy(ctx, req.GetMinPosition())
 }
 
-func (s *Service) parseForProxy(by call.Caller, req *nodev1.FetchKeyRequest, parse keyParser) (*keyCall, error) {
+func (s *Service) parseForProxy(by call.Caller, req *nodev1.FetchKeyRequest) (*keyCall, error) {
 	k := &keyCall{readCall: readCall{s: s, by: by, isProxy: true}}
-	return k, parse(k, &call.Frame{In: req.GetRequest()})
+	return k, k.parse(req.GetRead(), &call.Frame{In: req.GetRequest()})
 }
 
 func (k *keyCall) respondToProxy(ctx context.Context, seen uint64) (*nodev1.FetchKeyResponse, error) {

@@ -43,6 +43,9 @@ func (s *Service) GetTopicOffsets(ctx context.Context, req *logv1.TopicOffsetsRe
 
 // TopicOffsets is Topics.GetOffsets for proxies.
 func (s *Service) TopicOffsets(ctx context.Context, req *nodev1.OffsetsRequest) (*nodev1.OffsetsResponse, error) {
+	if req.GetIsTooOld() {
+		return nil, call.ErrProxyTooOld
+	}
 	q, err := s.readTopic(call.CallerOf(ctx), req.GetTopic(), 0)
 	if err != nil {
 		return nil, err

@@ -16,9 +16,9 @@ import (
 	"github.com/logd-io/logd/internal/node/server/call"
 	"github.com/logd-io/logd/internal/node/server/erasure"
 	"github.com/logd-io/logd/internal/replica"
-	"github.com/logd-io/logd/internal/replica/state/entry"
 	"github.com/logd-io/logd/internal/replica/state/manifest"
 	"github.com/logd-io/logd/internal/wire/offsets"
+	"github.com/logd-io/logd/internal/wire/protocol"
 	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/internal/wire/topiclist"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -32,6 +32,10 @@ const (
 	purgePause = time.Second
 )
 
+// errOwnSearch refuses the calls of a client that searches for records and their copies itself. If the leader ignored their
+// fields, that client would report an erasure that has not happened.
+var errOwnSearch = protocol.TooOld("this client")
+
 // Eraser is the part of Replica that erases records.
 type Eraser interface {
 	Erase(ctx context.Context, topic string, erase manifest.Erase) (purge uint64, _ error)
@@ -42,8 +46,8 @@ type Eraser interface {
 
 // Erase replaces the selected records and their copies by placeholders, and starts a purge.
 func (s *Service) Erase(ctx context.Context, req *logv1.EraseRequest) (*logv1.EraseResponse, error) {
-	if len(req.GetDeleteKey()) > 0 {
-		return s.deleteKeyForV5(ctx, req)
+	if len(req.GetDeleteKey()) > 0 || req.GetSearchedTopic() != "" {
+		return nil, errOwnSearch
 	}
 	if !offsets.SelectsRecords(req) {
 		return s.purge(ctx, req)
@@ -85,18 +89,15 @@ func (s *Service) purge(ctx context.Context, req *logv1.EraseRequest) (_ *logv1.
 			return nil, err
 		}
 	}
-	erase := manifest.Erase{Topic: req.GetTopicId()}
 	var row string
 	if name != "" {
 		c.by, row, err = s.permitAtLeader(ctx, name)
-	} else if erase.Searched = req.GetSearchedTopic(); erase.Searched != "" {
-		_, err = c.by.Permit(erase.Searched)
 	}
 	if err != nil {
 		return nil, err
 	}
 	c.audit(name, nil)
-	purge, err := c.commit(ctx, row, erase)
+	purge, err := c.commit(ctx, row, manifest.Erase{Topic: req.GetTopicId()})
 	if err != nil {
 		return nil, err
 	}
@@ -198,9 +199,6 @@ func (c *erasing) Erase(ctx context.Context, p erasure.Partition, set offsets.Se
 }
 
 func (c *erasing) NoteKeys(ctx context.Context, p erasure.Partition, keys []manifest.ErasedKey) error {
-	if c.Catalog.Format() < entry.Format6 { // it has no history
-		return nil
-	}
 	_, err := c.Replica.Erase(ctx, p.Row, manifest.Erase{Topic: p.ID, Keys: keys})
 	return err
 }
@@ -261,16 +259,16 @@ func (c *erasing) outcomeOf(err error) error {
 // GetErasure asks every member whether it has finished a purge, or previews an erasure.
 func (s *Service) GetErasure(ctx context.Context, req *logv1.GetErasureRequest) (*logv1.GetErasureResponse, error) {
 	switch {
-	case req.GetPreview() != nil && (req.GetErasureId() != 0 || req.GetTopic() != ""):
-		return nil, apierr.Invalid{Field: "preview", Why: "it excludes the other fields; make two calls"}
+	case req.GetTopic() != "":
+		return nil, errOwnSearch
+	case req.GetPreview() != nil && req.GetErasureId() != 0:
+		return nil, apierr.Invalid{Field: "preview", Why: "it excludes erasure_id; make two calls"}
 	case req.GetPreview() != nil:
 		_, plan, err := s.find(ctx, req.GetPreview())
 		if err != nil {
 			return nil, err
 		}
 		return &logv1.GetErasureResponse{Preview: s.describePlan(plan)}, nil
-	case req.GetTopic() != "":
-		return s.describeLetters(ctx, req)
 	}
 	reasons, err := s.Replica.Unpurged(ctx, req.GetErasureId())
 	if err != nil {

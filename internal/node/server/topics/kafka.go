@@ -159,7 +159,7 @@ func (k *Kafka) description(t *catalog.Topic, req *nodev1.DescribeTopicsRequest)
 
 // clusterFor returns the cluster's limits as a topic may inherit them. The age is the one that the voters agree on, so that a
 // mistake in the leader's file deletes nothing. Jobs and dead letters inherit none: a topic's age deletes letters before their
-// dead_age, and in format 5 jobs too.
+// dead_age.
 func (k *Kafka) clusterFor(name string) kafkaconf.Cluster {
 	cluster := kafkaconf.Cluster{Size: k.Retention().GetBytes()}
 	if !strings.HasSuffix(name, record.DeadSuffix) && !k.servesQueues(name) {

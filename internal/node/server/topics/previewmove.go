@@ -14,8 +14,8 @@ import (
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
-// A preview of a trim, a purge or a rewind is a read of its own, and no flag of that call. A leader of v0.5.0 would ignore the
-// flag, and make the change.
+// A preview of a trim, a purge or a rewind is a read of its own, and no flag of that call. A request that lost the flag
+// would make the change.
 
 // maxNamedConsumers is how many cursors, and how many queues, the preview of a trim names.
 const maxNamedConsumers = 100

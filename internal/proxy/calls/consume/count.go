@@ -19,7 +19,7 @@ func countRecords(msgs burst.Messages) (count int) {
 
 // countRecords returns how many records the response to a read by key has. Each kind has them, or their results, in field 1.
 func (f keyFetch) countRecords(response []byte) int {
-	if f.method == nodev1.Node_FetchKeys_FullMethodName {
+	if f.kind == nodev1.KeyRead_KEY_READ_MANY {
 		return batched.CountMessages(response, 1, 1) // the result for a missing key has no record
 	}
 	return batched.CountMessages(response, 1)

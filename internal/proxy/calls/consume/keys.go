@@ -20,7 +20,7 @@ import (
 
 // GetKey handles Keys.Get, and sets *servedBy as Consume does.
 func (svc *Service) GetKey(ctx context.Context, req *logv1.GetKeyRequest, servedBy *string) (*relay.EncodedMessage, error) {
-	return svc.readKey(ctx, req, keyFetch{method: nodev1.Node_FetchKey_FullMethodName}, servedBy)
+	return svc.readKey(ctx, req, keyFetch{kind: nodev1.KeyRead_KEY_READ_GET}, servedBy)
 }
 
 // GetManyKeys handles Keys.GetMany, and sets *servedBy as Consume does.
@@ -29,17 +29,17 @@ func (svc *Service) GetManyKeys(ctx context.Context, req *logv1.GetManyKeysReque
 	if n := len(req.GetKeys()); n > maxLookupKeys {
 		return nil, apierr.Invalid{Field: "keys", Why: fmt.Sprintf("the request has %d keys; give 1 to %d in each", n, maxLookupKeys)}
 	}
-	return svc.readKey(ctx, req, keyFetch{method: nodev1.Node_FetchKeys_FullMethodName, isPage: true}, servedBy)
+	return svc.readKey(ctx, req, keyFetch{kind: nodev1.KeyRead_KEY_READ_MANY}, servedBy)
 }
 
 // ReadKey handles Keys.Read, and sets *servedBy as Consume does.
 func (svc *Service) ReadKey(ctx context.Context, req *logv1.ReadKeyRequest, servedBy *string) (*relay.EncodedMessage, error) {
-	return svc.readKey(ctx, req, keyFetch{method: nodev1.Node_FetchKey_FullMethodName, isPage: true}, servedBy)
+	return svc.readKey(ctx, req, keyFetch{kind: nodev1.KeyRead_KEY_READ_HISTORY}, servedBy)
 }
 
 // ReadKeyRange handles Keys.ReadRange, and sets *servedBy as Consume does.
 func (svc *Service) ReadKeyRange(ctx context.Context, req *logv1.ReadKeyRangeRequest, servedBy *string) (*relay.EncodedMessage, error) {
-	return svc.readKey(ctx, req, keyFetch{method: nodev1.Node_FetchKeyRange_FullMethodName, isPage: true, isStrict: req.GetStrict()}, servedBy)
+	return svc.readKey(ctx, req, keyFetch{kind: nodev1.KeyRead_KEY_READ_RANGE, isStrict: req.GetStrict()}, servedBy)
 }
 
 const maxLookupKeys = 1000
@@ -52,13 +52,21 @@ type keyRequest interface {
 
 // keyFetch says how the nodes serve a read of the service Keys.
 type keyFetch struct {
-	method   string
-	isPage   bool // the response can have many records
+	kind     nodev1.KeyRead
 	isStrict bool // the client would rather scan than wait for the index
 }
 
+// ownKeyMethods has the reads that a node of protocol 6 serves only under a method of their own.
+var ownKeyMethods = map[nodev1.KeyRead]string{
+	nodev1.KeyRead_KEY_READ_MANY:  nodev1.Node_FetchKeys_FullMethodName,
+	nodev1.KeyRead_KEY_READ_RANGE: nodev1.Node_FetchKeyRange_FullMethodName,
+}
+
 // canShareCall reports whether Node.GatherKeys serves such reads too.
-func (f keyFetch) canShareCall() bool { return f.method == nodev1.Node_FetchKey_FullMethodName }
+func (f keyFetch) canShareCall() bool { return ownKeyMethods[f.kind] == "" }
+
+// isPage reports whether the response can have many records.
+func (f keyFetch) isPage() bool { return f.kind != nodev1.KeyRead_KEY_READ_GET }
 
 func (svc *Service) readKey(ctx context.Context, req keyRequest, how keyFetch, servedBy *string) (*relay.EncodedMessage, error) {
 	return awaitBucket(ctx, func() (*relay.EncodedMessage, error) { return svc.readKeyOnce(ctx, req, how, servedBy) })
@@ -92,7 +100,7 @@ func (svc *Service) readKeyOnce(ctx context.Context, req keyRequest, how keyFetc
 	if r.linearizable {
 		svc.metrics.linearReads.Inc()
 	}
-	got, err := r.fetchKey(relay.ForPrincipal(ctx, principal), principal, how, &nodev1.FetchKeyRequest{Request: encoded, History: how.isPage, MinPosition: uint64(position)})
+	got, err := r.fetchKey(relay.ForPrincipal(ctx, principal), principal, how, &nodev1.FetchKeyRequest{Request: encoded, Read: how.kind, MinPosition: uint64(position)})
 	if err != nil {
 		return nil, s.Explain(err)
 	}
@@ -106,7 +114,7 @@ func (svc *Service) readKeyOnce(ctx context.Context, req keyRequest, how keyFetc
 		return nil, apierr.KeyNotFound{Topic: t.name}
 	}
 	svc.relay.Rates.ChargeRead(principal, len(got.GetResponse()))
-	if !how.isPage {
+	if !how.isPage() {
 		if err := recorderr.RefuseErased(t.name, got.GetResponse()); err != nil {
 			return nil, err
 		}
@@ -118,14 +126,14 @@ func (svc *Service) readKeyOnce(ctx context.Context, req keyRequest, how keyFetc
 // fetchKey returns the response of the first node that can give one.
 func (r *reader) fetchKey(ctx context.Context, principal string, how keyFetch, req *nodev1.FetchKeyRequest) (*nodev1.FetchKeyResponse, error) {
 	r.awaitedPosition = record.Position(req.GetMinPosition())
-	return readShort(ctx, r, how.isPage, func(ctx context.Context, r *reader, limit grpc.CallOption) (*nodev1.FetchKeyResponse, error) {
+	return readShort(ctx, r, how.isPage(), func(ctx context.Context, r *reader, limit grpc.CallOption) (*nodev1.FetchKeyResponse, error) {
 		got := new(nodev1.FetchKeyResponse)
 		var indexing error
 		err := r.tryNodes(ctx, func(ctx context.Context, up route.Upstream, _ bool) (err error) {
 			if how.canShareCall() {
 				got, err = r.svc.keys.fetch(ctx, up, principal, req, limit)
 			} else {
-				err = up.Conn().Invoke(ctx, how.method, req, got, grpc.StaticMethod(), limit)
+				err = up.Conn().Invoke(ctx, ownKeyMethods[how.kind], req, got, grpc.StaticMethod(), limit)
 			}
 			if apierr.ReasonOf(err) == apierr.ReasonNotRead && !how.isStrict {
 				indexing = relay.Refusal(err)

@@ -27,7 +27,7 @@ func (svc *Service) Consume(ctx context.Context, req *logv1.TopicConsumeRequest,
 	if err != nil {
 		return nil, err
 	}
-	req.WithHoles = true // the leader gives no tombstone to a proxy that omits it
+	req.WithHoles = true // a leader of protocol 6 refuses a proxy that omits it
 	f := fetch{Call: svc.call(leader.Read, servedBy), method: logv1.Topics_Consume_FullMethodName, req: req, waitMs: &req.WaitMs}
 	defer f.reply.Free()
 	// With its id, a retry gets the records of a lost response again, and does not wait for the turn that it has taken itself.

@@ -21,7 +21,7 @@ var appendDesc = grpc.StreamDesc{StreamName: "Append", ClientStreams: true, Serv
 var appendMethods = [...]string{
 	forRecords: nodev1.Node_Append_FullMethodName,
 	forKeys:    nodev1.Node_Append_FullMethodName,
-	forKafka:   nodev1.Node_AppendKafka_FullMethodName,
+	forKafka:   nodev1.Node_AppendKafka_FullMethodName, // a node of protocol 6 refuses these batches on Append
 }
 
 // These errors are the reasons for which the proxy itself ends an append stream.

@@ -32,7 +32,7 @@ func (svc *Service) TopicProduceStream(ss grpc.ServerStream) error {
 
 // ProduceBatchStream handles log.v1.Topics/ProduceBatchStream.
 func (svc *Service) ProduceBatchStream(ss grpc.ServerStream) error {
-	if err := ss.SetHeader(metadata.Pairs(record.MetadataLogTopic, svc.relay.Topic, record.MetadataStreamWaits, "true")); err != nil {
+	if err := ss.SetHeader(metadata.Pairs(record.MetadataLogTopic, svc.relay.Topic)); err != nil {
 		return err
 	}
 	return svc.stream(ss, parseRun)

@@ -175,7 +175,7 @@ func newRigOf(t *testing.T, ids []string, adjust func(*control.Config)) *rig {
 	}
 	for _, f := range r.nodes {
 		f.view = &nodev1.ClusterView{
-			ClusterId: clusterID, Term: 1, LeaderId: id(0), Peers: peers, Visible: 1000, NodeId: f.id, Ready: true, Format: protocol.Oldest,
+			ClusterId: clusterID, Term: 1, LeaderId: id(0), Peers: peers, Visible: 1000, NodeId: f.id, Ready: true, Format: protocol.Oldest, Protocol: protocol.Oldest,
 		}
 	}
 	r.pool = upstream.New(upstream.Config{

@@ -40,7 +40,7 @@ func TestALateViewDoesNotMarkANodeReachable(t *testing.T) {
 		return k
 	}
 	view := func(id, cluster string, term uint64) *nodev1.ClusterView {
-		return &nodev1.ClusterView{NodeId: id, ClusterId: cluster, Term: term, LeaderId: "a", Ready: true, Visible: 3, Format: protocol.Oldest}
+		return &nodev1.ClusterView{NodeId: id, ClusterId: cluster, Term: term, LeaderId: "a", Ready: true, Visible: 3, Format: protocol.Oldest, Protocol: protocol.Oldest}
 	}
 	publish := func() *Status { l.publish(l.sortedMembers(), time.Now()); return c.Status() }
 

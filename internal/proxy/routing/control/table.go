@@ -20,7 +20,7 @@ func (l *loop) publish(ms []*member, now time.Time) {
 	}
 	spec.TooOld = tooOld(ms)
 	// An old node would ignore the fields that it does not know, such as a condition, and still append. A node that is not
-	// ready may be unable to tell its protocol, so calls wait for one that can (X26).
+	// ready may be unable to tell the cluster's format, so calls wait for one that can (X26).
 	isUsable := l.isSupported && spec.TooOld == nil
 	leader := l.lead.current()
 	for _, m := range ms {

@@ -125,7 +125,7 @@ func TestNodesThatAreTooOldAreNotUsedUntilTheirUpgrade(t *testing.T) {
 		return r.holder.Load()
 	}
 	starting := await(1, false, 1)
-	require.Nil(t, starting.Leader, "no node can tell its protocol yet")
+	require.Nil(t, starting.Leader, "no node can tell the cluster's format yet")
 	require.NoError(t, starting.Refusal())
 
 	old := await(2, true, protocol.Oldest-1)

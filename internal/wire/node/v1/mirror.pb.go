@@ -147,7 +147,7 @@ type DescribeRequest struct {
 	QueueDetail QueueDetail `protobuf:"varint,5,opt,name=queue_detail,json=queueDetail,proto3,enum=node.v1.QueueDetail" json:"queue_detail,omitempty"`
 	// For QUEUE_DETAIL_PAGES: the target's queues, as it has described them with their sums.
 	Held []*MirrorQueue `protobuf:"bytes,6,rep,name=held,proto3" json:"held,omitempty"`
-	// The newest format that both the caller and its target can store. Below 5, one of them is too old.
+	// The caller's protocol. A node refuses one that is too old.
 	Format uint32 `protobuf:"varint,7,opt,name=format,proto3" json:"format,omitempty"`
 	// The name of a topic for Description.last_erasure. The topic need not exist.
 	ErasuresOf string `protobuf:"bytes,8,opt,name=erasures_of,json=erasuresOf,proto3" json:"erasures_of,omitempty"`
@@ -854,7 +854,7 @@ type MirrorTopic struct {
 	DeletedQueues string `protobuf:"bytes,50,opt,name=deleted_queues,json=deletedQueues,proto3" json:"deleted_queues,omitempty"`
 	// The size of the largest batch that the topic has ever got, if that exceeds 1 MiB.
 	LargestPart uint32 `protobuf:"varint,27,opt,name=largest_part,json=largestPart,proto3" json:"largest_part,omitempty"`
-	// These two are as in BackupTopic. Unlike compaction.doubtful_before, they cover topics without keys.
+	// These two are as in BackupTopic.
 	DoubtfulBefore uint64 `protobuf:"varint,28,opt,name=doubtful_before,json=doubtfulBefore,proto3" json:"doubtful_before,omitempty"`
 	RevivedBefore  uint64 `protobuf:"varint,29,opt,name=revived_before,json=revivedBefore,proto3" json:"revived_before,omitempty"`
 	// A transaction has used it, so it may have holes.
@@ -867,22 +867,12 @@ type MirrorTopic struct {
 	// The size of the record at refused_offset, if this leader has refused to copy it for that size, and the copy still lacks it.
 	RefusedBytes  uint32 `protobuf:"varint,46,opt,name=refused_bytes,json=refusedBytes,proto3" json:"refused_bytes,omitempty"`
 	RefusedOffset uint64 `protobuf:"varint,47,opt,name=refused_offset,json=refusedOffset,proto3" json:"refused_offset,omitempty"`
-	// As in OffsetsResponse. No batch covers these offsets, and a stream announces the topic when it passes them. It needs format 6.
+	// As in OffsetsResponse. No batch covers these offsets, and a stream announces the topic when it passes them.
 	Gaps []uint64 `protobuf:"varint,60,rep,packed,name=gaps,proto3" json:"gaps,omitempty"`
 	// As in BackupTopic.
-	AgeRaises []byte `protobuf:"bytes,61,opt,name=age_raises,json=ageRaises,proto3" json:"age_raises,omitempty"`
-	// Protocol 5 has these in place of settings. Nodes send both, and only package apiconf needs to know.
-	RetainNanos        int64  `protobuf:"varint,5,opt,name=retain_nanos,json=retainNanos,proto3" json:"retain_nanos,omitempty"`
-	RetainBytes        int64  `protobuf:"varint,13,opt,name=retain_bytes,json=retainBytes,proto3" json:"retain_bytes,omitempty"`
-	KeepUnfinished     bool   `protobuf:"varint,14,opt,name=keep_unfinished,json=keepUnfinished,proto3" json:"keep_unfinished,omitempty"`
-	Keys               uint32 `protobuf:"varint,17,opt,name=keys,proto3" json:"keys,omitempty"`
-	TombstoneNanos     int64  `protobuf:"varint,18,opt,name=tombstone_nanos,json=tombstoneNanos,proto3" json:"tombstone_nanos,omitempty"`
-	AppendOnly         bool   `protobuf:"varint,22,opt,name=append_only,json=appendOnly,proto3" json:"append_only,omitempty"`
-	Partitions         uint32 `protobuf:"varint,24,opt,name=partitions,proto3" json:"partitions,omitempty"`
-	CompactionLagNanos int64  `protobuf:"varint,25,opt,name=compaction_lag_nanos,json=compactionLagNanos,proto3" json:"compaction_lag_nanos,omitempty"`
-	Compression        uint32 `protobuf:"varint,31,opt,name=compression,proto3" json:"compression,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	AgeRaises     []byte `protobuf:"bytes,61,opt,name=age_raises,json=ageRaises,proto3" json:"age_raises,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *MirrorTopic) Reset() {
@@ -1139,69 +1129,6 @@ func (x *MirrorTopic) GetAgeRaises() []byte {
 	return nil
 }
 
-func (x *MirrorTopic) GetRetainNanos() int64 {
-	if x != nil {
-		return x.RetainNanos
-	}
-	return 0
-}
-
-func (x *MirrorTopic) GetRetainBytes() int64 {
-	if x != nil {
-		return x.RetainBytes
-	}
-	return 0
-}
-
-func (x *MirrorTopic) GetKeepUnfinished() bool {
-	if x != nil {
-		return x.KeepUnfinished
-	}
-	return false
-}
-
-func (x *MirrorTopic) GetKeys() uint32 {
-	if x != nil {
-		return x.Keys
-	}
-	return 0
-}
-
-func (x *MirrorTopic) GetTombstoneNanos() int64 {
-	if x != nil {
-		return x.TombstoneNanos
-	}
-	return 0
-}
-
-func (x *MirrorTopic) GetAppendOnly() bool {
-	if x != nil {
-		return x.AppendOnly
-	}
-	return false
-}
-
-func (x *MirrorTopic) GetPartitions() uint32 {
-	if x != nil {
-		return x.Partitions
-	}
-	return 0
-}
-
-func (x *MirrorTopic) GetCompactionLagNanos() int64 {
-	if x != nil {
-		return x.CompactionLagNanos
-	}
-	return 0
-}
-
-func (x *MirrorTopic) GetCompression() uint32 {
-	if x != nil {
-		return x.Compression
-	}
-	return 0
-}
-
 // MirrorCompaction is how far a topic with keys is compacted.
 type MirrorCompaction struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1210,15 +1137,13 @@ type MirrorCompaction struct {
 	Horizon uint64 `protobuf:"varint,2,opt,name=horizon,proto3" json:"horizon,omitempty"`
 	// Each removed record was replaced or deleted below this offset.
 	Through uint64 `protobuf:"varint,3,opt,name=through,proto3" json:"through,omitempty"`
-	// As in BackupTopic.
-	DoubtfulBefore uint64 `protobuf:"varint,4,opt,name=doubtful_before,json=doubtfulBefore,proto3" json:"doubtful_before,omitempty"`
 	// The records below this offset are tombstones if they have a key and a null value.
 	NullsEnd uint64 `protobuf:"varint,5,opt,name=nulls_end,json=nullsEnd,proto3" json:"nulls_end,omitempty"`
 	// The removal of a tombstone must raise the horizon to at least this offset.
 	MinHorizon uint64 `protobuf:"varint,6,opt,name=min_horizon,json=minHorizon,proto3" json:"min_horizon,omitempty"`
 	// The record before this offset belongs to an erasure, and may expire although it is the last.
 	ErasedEnd uint64 `protobuf:"varint,7,opt,name=erased_end,json=erasedEnd,proto3" json:"erased_end,omitempty"`
-	// From format 6 on: a null value below this offset is a value, and no tombstone.
+	// A null value below this offset is a value, and no tombstone.
 	KeptNullsEnd  uint64 `protobuf:"varint,8,opt,name=kept_nulls_end,json=keptNullsEnd,proto3" json:"kept_nulls_end,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1275,13 +1200,6 @@ func (x *MirrorCompaction) GetThrough() uint64 {
 	return 0
 }
 
-func (x *MirrorCompaction) GetDoubtfulBefore() uint64 {
-	if x != nil {
-		return x.DoubtfulBefore
-	}
-	return 0
-}
-
 func (x *MirrorCompaction) GetNullsEnd() uint64 {
 	if x != nil {
 		return x.NullsEnd
@@ -1329,19 +1247,9 @@ type MirrorOrigin struct {
 	Through  uint64         `protobuf:"varint,14,opt,name=through,proto3" json:"through,omitempty"`
 	Settings *TopicSettings `protobuf:"bytes,19,opt,name=settings,proto3" json:"settings,omitempty"`
 	// The time of the last erasure of the source that the copy has followed.
-	Erased int64 `protobuf:"varint,25,opt,name=erased,proto3" json:"erased,omitempty"`
-	// Protocol 5 has these in place of settings. Nodes send both, and only package apiconf needs to know.
-	RetainNanos        int64  `protobuf:"varint,5,opt,name=retain_nanos,json=retainNanos,proto3" json:"retain_nanos,omitempty"`
-	RetainBytes        int64  `protobuf:"varint,7,opt,name=retain_bytes,json=retainBytes,proto3" json:"retain_bytes,omitempty"`
-	KeepUnfinished     bool   `protobuf:"varint,8,opt,name=keep_unfinished,json=keepUnfinished,proto3" json:"keep_unfinished,omitempty"`
-	Keys               uint32 `protobuf:"varint,11,opt,name=keys,proto3" json:"keys,omitempty"`
-	TombstoneNanos     int64  `protobuf:"varint,12,opt,name=tombstone_nanos,json=tombstoneNanos,proto3" json:"tombstone_nanos,omitempty"`
-	AppendOnly         bool   `protobuf:"varint,15,opt,name=append_only,json=appendOnly,proto3" json:"append_only,omitempty"`
-	Partitions         uint32 `protobuf:"varint,16,opt,name=partitions,proto3" json:"partitions,omitempty"`
-	CompactionLagNanos int64  `protobuf:"varint,17,opt,name=compaction_lag_nanos,json=compactionLagNanos,proto3" json:"compaction_lag_nanos,omitempty"`
-	Compression        uint32 `protobuf:"varint,18,opt,name=compression,proto3" json:"compression,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	Erased        int64 `protobuf:"varint,25,opt,name=erased,proto3" json:"erased,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *MirrorOrigin) Reset() {
@@ -1451,69 +1359,6 @@ func (x *MirrorOrigin) GetErased() int64 {
 	return 0
 }
 
-func (x *MirrorOrigin) GetRetainNanos() int64 {
-	if x != nil {
-		return x.RetainNanos
-	}
-	return 0
-}
-
-func (x *MirrorOrigin) GetRetainBytes() int64 {
-	if x != nil {
-		return x.RetainBytes
-	}
-	return 0
-}
-
-func (x *MirrorOrigin) GetKeepUnfinished() bool {
-	if x != nil {
-		return x.KeepUnfinished
-	}
-	return false
-}
-
-func (x *MirrorOrigin) GetKeys() uint32 {
-	if x != nil {
-		return x.Keys
-	}
-	return 0
-}
-
-func (x *MirrorOrigin) GetTombstoneNanos() int64 {
-	if x != nil {
-		return x.TombstoneNanos
-	}
-	return 0
-}
-
-func (x *MirrorOrigin) GetAppendOnly() bool {
-	if x != nil {
-		return x.AppendOnly
-	}
-	return false
-}
-
-func (x *MirrorOrigin) GetPartitions() uint32 {
-	if x != nil {
-		return x.Partitions
-	}
-	return 0
-}
-
-func (x *MirrorOrigin) GetCompactionLagNanos() int64 {
-	if x != nil {
-		return x.CompactionLagNanos
-	}
-	return 0
-}
-
-func (x *MirrorOrigin) GetCompression() uint32 {
-	if x != nil {
-		return x.Compression
-	}
-	return 0
-}
-
 type ReadRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// These three come from a Description.
@@ -1524,8 +1369,6 @@ type ReadRequest struct {
 	Offsets map[uint64]uint64 `protobuf:"bytes,4,rep,name=offsets,proto3" json:"offsets,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	// Newer topics that match are sent from offset 0.
 	Patterns []string `protobuf:"bytes,5,rep,name=patterns,proto3" json:"patterns,omitempty"`
-	// Always true. The nodes of protocol 5 need it.
-	WithJobs bool `protobuf:"varint,6,opt,name=with_jobs,json=withJobs,proto3" json:"with_jobs,omitempty"`
 	// Maps an id in this message's offsets to what the stream does about deleted records.
 	Gaps map[uint64]GapRule `protobuf:"bytes,7,rep,name=gaps,proto3" json:"gaps,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value,enum=node.v1.GapRule"`
 	// Maps an id in this message's offsets to MirrorOrigin.clean, if the copy has keys. The stream
@@ -1603,13 +1446,6 @@ func (x *ReadRequest) GetPatterns() []string {
 		return x.Patterns
 	}
 	return nil
-}
-
-func (x *ReadRequest) GetWithJobs() bool {
-	if x != nil {
-		return x.WithJobs
-	}
-	return false
 }
 
 func (x *ReadRequest) GetGaps() map[uint64]GapRule {
@@ -2262,7 +2098,7 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\aversion\x18\x05 \x01(\x04R\aversion\x12\x18\n" +
 	"\areached\x18\x06 \x01(\x04R\areached\x12\x14\n" +
 	"\x05exact\x18\a \x01(\bR\x05exact\x12\x18\n" +
-	"\arestore\x18\b \x01(\bR\arestore\"\x9b\r\n" +
+	"\arestore\x18\b \x01(\bR\arestore\"\x90\v\n" +
 	"\vMirrorTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x16\n" +
@@ -2299,19 +2135,7 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\x0erefused_offset\x18/ \x01(\x04R\rrefusedOffset\x12\x12\n" +
 	"\x04gaps\x18< \x03(\x04R\x04gaps\x12\x1d\n" +
 	"\n" +
-	"age_raises\x18= \x01(\fR\tageRaises\x12!\n" +
-	"\fretain_nanos\x18\x05 \x01(\x03R\vretainNanos\x12!\n" +
-	"\fretain_bytes\x18\r \x01(\x03R\vretainBytes\x12'\n" +
-	"\x0fkeep_unfinished\x18\x0e \x01(\bR\x0ekeepUnfinished\x12\x12\n" +
-	"\x04keys\x18\x11 \x01(\rR\x04keys\x12'\n" +
-	"\x0ftombstone_nanos\x18\x12 \x01(\x03R\x0etombstoneNanos\x12\x1f\n" +
-	"\vappend_only\x18\x16 \x01(\bR\n" +
-	"appendOnly\x12\x1e\n" +
-	"\n" +
-	"partitions\x18\x18 \x01(\rR\n" +
-	"partitions\x120\n" +
-	"\x14compaction_lag_nanos\x18\x19 \x01(\x03R\x12compactionLagNanos\x12 \n" +
-	"\vcompression\x18\x1f \x01(\rR\vcompression\x1a?\n" +
+	"age_raises\x18= \x01(\fR\tageRaises\x1a?\n" +
 	"\x11CursorCleansEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\x1a@\n" +
@@ -2319,18 +2143,17 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01B\f\n" +
 	"\n" +
-	"_first_pin\"\x88\x02\n" +
+	"_first_pinJ\x04\b\x05\x10\x06J\x04\b\r\x10\x0eJ\x04\b\x0e\x10\x0fJ\x04\b\x11\x10\x12J\x04\b\x12\x10\x13J\x04\b\x16\x10\x17J\x04\b\x18\x10\x19J\x04\b\x19\x10\x1aJ\x04\b\x1f\x10 \"\xe5\x01\n" +
 	"\x10MirrorCompaction\x12\x14\n" +
 	"\x05clean\x18\x01 \x01(\x04R\x05clean\x12\x18\n" +
 	"\ahorizon\x18\x02 \x01(\x04R\ahorizon\x12\x18\n" +
-	"\athrough\x18\x03 \x01(\x04R\athrough\x12'\n" +
-	"\x0fdoubtful_before\x18\x04 \x01(\x04R\x0edoubtfulBefore\x12\x1b\n" +
+	"\athrough\x18\x03 \x01(\x04R\athrough\x12\x1b\n" +
 	"\tnulls_end\x18\x05 \x01(\x04R\bnullsEnd\x12\x1f\n" +
 	"\vmin_horizon\x18\x06 \x01(\x04R\n" +
 	"minHorizon\x12\x1d\n" +
 	"\n" +
 	"erased_end\x18\a \x01(\x04R\terasedEnd\x12$\n" +
-	"\x0ekept_nulls_end\x18\b \x01(\x04R\fkeptNullsEnd\"\x82\x05\n" +
+	"\x0ekept_nulls_end\x18\b \x01(\x04R\fkeptNullsEndJ\x04\b\x04\x10\x05\"\xf7\x02\n" +
 	"\fMirrorOrigin\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x19\n" +
@@ -2344,27 +2167,14 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\x05clean\x18\r \x01(\x04R\x05clean\x12\x18\n" +
 	"\athrough\x18\x0e \x01(\x04R\athrough\x122\n" +
 	"\bsettings\x18\x13 \x01(\v2\x16.node.v1.TopicSettingsR\bsettings\x12\x16\n" +
-	"\x06erased\x18\x19 \x01(\x03R\x06erased\x12!\n" +
-	"\fretain_nanos\x18\x05 \x01(\x03R\vretainNanos\x12!\n" +
-	"\fretain_bytes\x18\a \x01(\x03R\vretainBytes\x12'\n" +
-	"\x0fkeep_unfinished\x18\b \x01(\bR\x0ekeepUnfinished\x12\x12\n" +
-	"\x04keys\x18\v \x01(\rR\x04keys\x12'\n" +
-	"\x0ftombstone_nanos\x18\f \x01(\x03R\x0etombstoneNanos\x12\x1f\n" +
-	"\vappend_only\x18\x0f \x01(\bR\n" +
-	"appendOnly\x12\x1e\n" +
-	"\n" +
-	"partitions\x18\x10 \x01(\rR\n" +
-	"partitions\x120\n" +
-	"\x14compaction_lag_nanos\x18\x11 \x01(\x03R\x12compactionLagNanos\x12 \n" +
-	"\vcompression\x18\x12 \x01(\rR\vcompression\"\xe1\x04\n" +
+	"\x06erased\x18\x19 \x01(\x03R\x06erasedJ\x04\b\x05\x10\x06J\x04\b\a\x10\bJ\x04\b\b\x10\tJ\x04\b\v\x10\fJ\x04\b\f\x10\rJ\x04\b\x0f\x10\x10J\x04\b\x10\x10\x11J\x04\b\x11\x10\x12J\x04\b\x12\x10\x13\"\xca\x04\n" +
 	"\vReadRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1a\n" +
 	"\bposition\x18\x02 \x01(\x04R\bposition\x12\"\n" +
 	"\rnext_topic_id\x18\x03 \x01(\x04R\vnextTopicId\x12;\n" +
 	"\aoffsets\x18\x04 \x03(\v2!.node.v1.ReadRequest.OffsetsEntryR\aoffsets\x12\x1a\n" +
-	"\bpatterns\x18\x05 \x03(\tR\bpatterns\x12\x1b\n" +
-	"\twith_jobs\x18\x06 \x01(\bR\bwithJobs\x122\n" +
+	"\bpatterns\x18\x05 \x03(\tR\bpatterns\x122\n" +
 	"\x04gaps\x18\a \x03(\v2\x1e.node.v1.ReadRequest.GapsEntryR\x04gaps\x128\n" +
 	"\x06cleans\x18\b \x03(\v2 .node.v1.ReadRequest.CleansEntryR\x06cleans\x12\x16\n" +
 	"\x06format\x18\t \x01(\rR\x06format\x125\n" +
@@ -2378,7 +2188,7 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\x0e2\x10.node.v1.GapRuleR\x05value:\x028\x01\x1a9\n" +
 	"\vCleansEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"l\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01J\x04\b\x06\x10\a\"l\n" +
 	"\fReadResponse\x12,\n" +
 	"\x06topics\x18\x01 \x03(\v2\x14.node.v1.MirrorTopicR\x06topics\x12.\n" +
 	"\abatches\x18\x02 \x03(\v2\x14.node.v1.MirrorBatchR\abatches\"\xe7\x02\n" +
@@ -2426,7 +2236,7 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"\aGapRule\x12\x18\n" +
 	"\x14GAP_RULE_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14GAP_RULE_START_LATER\x10\x01\x12\x12\n" +
-	"\x0eGAP_RULE_HOLES\x10\x022\xe9\x03\n" +
+	"\x0eGAP_RULE_HOLES\x10\x022\xab\x03\n" +
 	"\x06Mirror\x12E\n" +
 	"\rDescribePages\x12\x18.node.v1.DescribeRequest\x1a\x14.node.v1.Description\"\x00(\x010\x01\x12>\n" +
 	"\tReadPages\x12\x14.node.v1.ReadRequest\x1a\x15.node.v1.ReadResponse\"\x00(\x010\x01\x125\n" +
@@ -2435,8 +2245,7 @@ const file_node_v1_mirror_proto_rawDesc = "" +
 	"ChangeLink\x12\x1c.node.v1.MirrorChangeRequest\x1a\x1d.node.v1.MirrorChangeResponse\"\x00\x12M\n" +
 	"\fChangeCopies\x12\x1c.node.v1.MirrorChangeRequest\x1a\x1d.node.v1.MirrorChangeResponse\"\x00\x12G\n" +
 	"\n" +
-	"StartTopic\x12\x1a.node.v1.StartTopicRequest\x1a\x1b.node.v1.StartTopicResponse\"\x00\x12<\n" +
-	"\bDescribe\x12\x18.node.v1.DescribeRequest\x1a\x14.node.v1.Description\"\x00B6Z4github.com/logd-io/logd/internal/wire/node/v1;nodev1b\x06proto3"
+	"StartTopic\x12\x1a.node.v1.StartTopicRequest\x1a\x1b.node.v1.StartTopicResponse\"\x00B6Z4github.com/logd-io/logd/internal/wire/node/v1;nodev1b\x06proto3"
 
 var (
 	file_node_v1_mirror_proto_rawDescOnce sync.Once
@@ -2528,16 +2337,14 @@ var file_node_v1_mirror_proto_depIdxs = []int32{
 	18, // 35: node.v1.Mirror.ChangeLink:input_type -> node.v1.MirrorChangeRequest
 	18, // 36: node.v1.Mirror.ChangeCopies:input_type -> node.v1.MirrorChangeRequest
 	20, // 37: node.v1.Mirror.StartTopic:input_type -> node.v1.StartTopicRequest
-	2,  // 38: node.v1.Mirror.Describe:input_type -> node.v1.DescribeRequest
-	4,  // 39: node.v1.Mirror.DescribePages:output_type -> node.v1.Description
-	14, // 40: node.v1.Mirror.ReadPages:output_type -> node.v1.ReadResponse
-	17, // 41: node.v1.Mirror.Copy:output_type -> node.v1.CopyResponse
-	19, // 42: node.v1.Mirror.ChangeLink:output_type -> node.v1.MirrorChangeResponse
-	19, // 43: node.v1.Mirror.ChangeCopies:output_type -> node.v1.MirrorChangeResponse
-	21, // 44: node.v1.Mirror.StartTopic:output_type -> node.v1.StartTopicResponse
-	4,  // 45: node.v1.Mirror.Describe:output_type -> node.v1.Description
-	39, // [39:46] is the sub-list for method output_type
-	32, // [32:39] is the sub-list for method input_type
+	4,  // 38: node.v1.Mirror.DescribePages:output_type -> node.v1.Description
+	14, // 39: node.v1.Mirror.ReadPages:output_type -> node.v1.ReadResponse
+	17, // 40: node.v1.Mirror.Copy:output_type -> node.v1.CopyResponse
+	19, // 41: node.v1.Mirror.ChangeLink:output_type -> node.v1.MirrorChangeResponse
+	19, // 42: node.v1.Mirror.ChangeCopies:output_type -> node.v1.MirrorChangeResponse
+	21, // 43: node.v1.Mirror.StartTopic:output_type -> node.v1.StartTopicResponse
+	38, // [38:44] is the sub-list for method output_type
+	32, // [32:38] is the sub-list for method input_type
 	32, // [32:32] is the sub-list for extension type_name
 	32, // [32:32] is the sub-list for extension extendee
 	0,  // [0:32] is the sub-list for field type_name

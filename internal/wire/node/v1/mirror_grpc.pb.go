@@ -28,7 +28,6 @@ const (
 	Mirror_ChangeLink_FullMethodName    = "/node.v1.Mirror/ChangeLink"
 	Mirror_ChangeCopies_FullMethodName  = "/node.v1.Mirror/ChangeCopies"
 	Mirror_StartTopic_FullMethodName    = "/node.v1.Mirror/StartTopic"
-	Mirror_Describe_FullMethodName      = "/node.v1.Mirror/Describe"
 )
 
 // MirrorClient is the client API for Mirror service.
@@ -52,8 +51,6 @@ type MirrorClient interface {
 	ChangeCopies(ctx context.Context, in *MirrorChangeRequest, opts ...grpc.CallOption) (*MirrorChangeResponse, error)
 	// StartTopic sets the next offset of an empty or missing topic.
 	StartTopic(ctx context.Context, in *StartTopicRequest, opts ...grpc.CallOption) (*StartTopicResponse, error)
-	// Only the programs of protocol 5 call it. It is DescribePages with one page in each direction.
-	Describe(ctx context.Context, in *DescribeRequest, opts ...grpc.CallOption) (*Description, error)
 }
 
 type mirrorClient struct {
@@ -130,16 +127,6 @@ func (c *mirrorClient) StartTopic(ctx context.Context, in *StartTopicRequest, op
 	return out, nil
 }
 
-func (c *mirrorClient) Describe(ctx context.Context, in *DescribeRequest, opts ...grpc.CallOption) (*Description, error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(Description)
-	err := c.cc.Invoke(ctx, Mirror_Describe_FullMethodName, in, out, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
-
 // MirrorServer is the server API for Mirror service.
 // All implementations must embed UnimplementedMirrorServer
 // for forward compatibility.
@@ -161,8 +148,6 @@ type MirrorServer interface {
 	ChangeCopies(context.Context, *MirrorChangeRequest) (*MirrorChangeResponse, error)
 	// StartTopic sets the next offset of an empty or missing topic.
 	StartTopic(context.Context, *StartTopicRequest) (*StartTopicResponse, error)
-	// Only the programs of protocol 5 call it. It is DescribePages with one page in each direction.
-	Describe(context.Context, *DescribeRequest) (*Description, error)
 	mustEmbedUnimplementedMirrorServer()
 }
 
@@ -190,9 +175,6 @@ func (UnimplementedMirrorServer) ChangeCopies(context.Context, *MirrorChangeRequ
 }
 func (UnimplementedMirrorServer) StartTopic(context.Context, *StartTopicRequest) (*StartTopicResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method StartTopic not implemented")
-}
-func (UnimplementedMirrorServer) Describe(context.Context, *DescribeRequest) (*Description, error) {
-	return nil, status.Error(codes.Unimplemented, "method Describe not implemented")
 }
 func (UnimplementedMirrorServer) mustEmbedUnimplementedMirrorServer() {}
 func (UnimplementedMirrorServer) testEmbeddedByValue()                {}
@@ -301,24 +283,6 @@ func _Mirror_StartTopic_Handler(srv interface{}, ctx context.Context, dec func(i
 	return interceptor(ctx, in, info, handler)
 }
 
-func _Mirror_Describe_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(DescribeRequest)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(MirrorServer).Describe(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: Mirror_Describe_FullMethodName,
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(MirrorServer).Describe(ctx, req.(*DescribeRequest))
-	}
-	return interceptor(ctx, in, info, handler)
-}
-
 // Mirror_ServiceDesc is the grpc.ServiceDesc for Mirror service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -341,10 +305,6 @@ var Mirror_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "StartTopic",
 			Handler:    _Mirror_StartTopic_Handler,
-		},
-		{
-			MethodName: "Describe",
-			Handler:    _Mirror_Describe_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

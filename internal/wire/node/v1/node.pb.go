@@ -27,6 +27,63 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// KeyRead names a method of log.v1.Keys.
+type KeyRead int32
+
+const (
+	// buf:lint:ignore ENUM_ZERO_VALUE_SUFFIX
+	KeyRead_KEY_READ_GET KeyRead = 0
+	// Read.
+	KeyRead_KEY_READ_HISTORY KeyRead = 1
+	// GetMany.
+	KeyRead_KEY_READ_MANY KeyRead = 2
+	// ReadRange.
+	KeyRead_KEY_READ_RANGE KeyRead = 3
+)
+
+// Enum value maps for KeyRead.
+var (
+	KeyRead_name = map[int32]string{
+		0: "KEY_READ_GET",
+		1: "KEY_READ_HISTORY",
+		2: "KEY_READ_MANY",
+		3: "KEY_READ_RANGE",
+	}
+	KeyRead_value = map[string]int32{
+		"KEY_READ_GET":     0,
+		"KEY_READ_HISTORY": 1,
+		"KEY_READ_MANY":    2,
+		"KEY_READ_RANGE":   3,
+	}
+)
+
+func (x KeyRead) Enum() *KeyRead {
+	p := new(KeyRead)
+	*p = x
+	return p
+}
+
+func (x KeyRead) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (KeyRead) Descriptor() protoreflect.EnumDescriptor {
+	return file_node_v1_node_proto_enumTypes[0].Descriptor()
+}
+
+func (KeyRead) Type() protoreflect.EnumType {
+	return &file_node_v1_node_proto_enumTypes[0]
+}
+
+func (x KeyRead) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use KeyRead.Descriptor instead.
+func (KeyRead) EnumDescriptor() ([]byte, []int) {
+	return file_node_v1_node_proto_rawDescGZIP(), []int{0}
+}
+
 // AppendRequest is one batch.
 type AppendRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -137,9 +194,9 @@ type Part struct {
 	Condition []byte `protobuf:"bytes,8,opt,name=condition,proto3,oneof" json:"condition,omitempty"`
 	// A tombstone for the key of the only record takes its place.
 	Delete bool `protobuf:"varint,9,opt,name=delete,proto3" json:"delete,omitempty"`
-	// Only on AppendKafka, where the first part of each group has it.
+	// The first part of each group from a Kafka client has it. Such a group has up to 16 MiB, and shares no batch with other kinds.
 	Kafka *KafkaBatch `protobuf:"bytes,10,opt,name=kafka,proto3" json:"kafka,omitempty"`
-	// When the records are due, as in log.v1.NewJob. v0.5.0 would ignore it, so a proxy sets it only in format 6.
+	// When the records are due, as in log.v1.NewJob.
 	//
 	// Types that are valid to be assigned to Due:
 	//
@@ -147,10 +204,9 @@ type Part struct {
 	//	*Part_DelayMs
 	//	*Part_Priority
 	Due isPart_Due `protobuf_oneof:"due"`
-	// The part is a write to a key, which does not create its topic. v0.5.0 ignores it.
+	// The part is a write to a key, which does not create its topic.
 	ByKey bool `protobuf:"varint,14,opt,name=by_key,json=byKey,proto3" json:"by_key,omitempty"`
 	// In place of records: exactly one Zstandard frame that has them. Its header has a checksum and their size.
-	// v0.5.0 would refuse the part, so a proxy sets it only in format 6.
 	Frame []byte `protobuf:"bytes,15,opt,name=frame,proto3" json:"frame,omitempty"`
 	// With frame: the size of the records. All limits apply to this size.
 	DecodedSize   uint32 `protobuf:"varint,16,opt,name=decoded_size,json=decodedSize,proto3" json:"decoded_size,omitempty"`
@@ -547,9 +603,10 @@ func (x *PartResult) GetKeptFrame() bool {
 
 type FetchKeyRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The client's encoded request. For FetchKey, history says that it is one of log.v1.Keys.Read.
+	// The client's encoded request.
 	Request []byte `protobuf:"bytes,1,opt,name=request,proto3" json:"request,omitempty"`
-	History bool   `protobuf:"varint,2,opt,name=history,proto3" json:"history,omitempty"`
+	// Protocol 6 takes it for a bool.
+	Read KeyRead `protobuf:"varint,2,opt,name=read,proto3,enum=node.v1.KeyRead" json:"read,omitempty"`
 	// As in FetchRequest.
 	MinPosition   uint64 `protobuf:"varint,3,opt,name=min_position,json=minPosition,proto3" json:"min_position,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -593,11 +650,11 @@ func (x *FetchKeyRequest) GetRequest() []byte {
 	return nil
 }
 
-func (x *FetchKeyRequest) GetHistory() bool {
+func (x *FetchKeyRequest) GetRead() KeyRead {
 	if x != nil {
-		return x.History
+		return x.Read
 	}
-	return false
+	return KeyRead_KEY_READ_GET
 }
 
 func (x *FetchKeyRequest) GetMinPosition() uint64 {
@@ -1140,11 +1197,9 @@ type HoldCursorResponse struct {
 	Skipped uint64 `protobuf:"varint,4,opt,name=skipped,proto3" json:"skipped,omitempty"`
 	// The position up to which the leader's log is readable.
 	Position uint64 `protobuf:"varint,5,opt,name=position,proto3" json:"position,omitempty"`
-	// Always true. The proxies of protocol 5 need it.
-	RecordChecks bool `protobuf:"varint,6,opt,name=record_checks,json=recordChecks,proto3" json:"record_checks,omitempty"`
 	// The cursor's. Records below it must not come from a node whose clean offset is lower.
 	CleanOffset uint64 `protobuf:"varint,7,opt,name=clean_offset,json=cleanOffset,proto3" json:"clean_offset,omitempty"`
-	// After all_partitions, from format 6 on: the count of partitions, and the bookmark and the min_index
+	// After all_partitions: the count of partitions, and the bookmark and the min_index
 	// of a FetchRequest. The offsets above are those of partition 0.
 	Partitions    uint32 `protobuf:"varint,8,opt,name=partitions,proto3" json:"partitions,omitempty"`
 	Bookmark      string `protobuf:"bytes,9,opt,name=bookmark,proto3" json:"bookmark,omitempty"`
@@ -1216,13 +1271,6 @@ func (x *HoldCursorResponse) GetPosition() uint64 {
 		return x.Position
 	}
 	return 0
-}
-
-func (x *HoldCursorResponse) GetRecordChecks() bool {
-	if x != nil {
-		return x.RecordChecks
-	}
-	return false
 }
 
 func (x *HoldCursorResponse) GetCleanOffset() uint64 {
@@ -1354,11 +1402,13 @@ type FetchRequest struct {
 	HeartbeatMs uint32 `protobuf:"varint,5,opt,name=heartbeat_ms,json=heartbeatMs,proto3" json:"heartbeat_ms,omitempty"`
 	// FetchTopic only: see everything that was acknowledged anywhere before the call. A
 	// follower asks the leader for it.
-	Linearizable bool   `protobuf:"varint,6,opt,name=linearizable,proto3" json:"linearizable,omitempty"`
-	Topic        string `protobuf:"bytes,9,opt,name=topic,proto3" json:"topic,omitempty"`
+	Linearizable bool `protobuf:"varint,6,opt,name=linearizable,proto3" json:"linearizable,omitempty"`
+	// Only the proxies before protocol 6 set this field, which had another name there.
+	IsTooOld bool   `protobuf:"varint,8,opt,name=is_too_old,json=isTooOld,proto3" json:"is_too_old,omitempty"`
+	Topic    string `protobuf:"bytes,9,opt,name=topic,proto3" json:"topic,omitempty"`
 	// If not 0, the topic must have this id.
 	TopicId uint64 `protobuf:"varint,10,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
-	// The caller understands holes and tombstones. Any other is too old.
+	// Always true. The nodes of protocol 6 need it.
 	WithHoles bool `protobuf:"varint,11,opt,name=with_holes,json=withHoles,proto3" json:"with_holes,omitempty"`
 	// A client's encoded log.v1.TopicConsumeRequest: a stream of all partitions of the topic, or for
 	// FetchTopic a cursor's batch. The responses then have the field responses in place of batches.
@@ -1454,6 +1504,13 @@ func (x *FetchRequest) GetHeartbeatMs() uint32 {
 func (x *FetchRequest) GetLinearizable() bool {
 	if x != nil {
 		return x.Linearizable
+	}
+	return false
+}
+
+func (x *FetchRequest) GetIsTooOld() bool {
+	if x != nil {
+		return x.IsTooOld
 	}
 	return false
 }
@@ -1866,7 +1923,7 @@ type PlanBackupRequest struct {
 	WaitMs uint32 `protobuf:"varint,2,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
 	// The size at which a page is full. 0: the maximum, 256 KiB.
 	PageBytes uint32 `protobuf:"varint,3,opt,name=page_bytes,json=pageBytes,proto3" json:"page_bytes,omitempty"`
-	// The highest version of an export that the caller writes. Below 5, the caller is too old.
+	// The highest version of an export that the caller writes. A node refuses one that is too old.
 	ExportVersion uint32 `protobuf:"varint,4,opt,name=export_version,json=exportVersion,proto3" json:"export_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2177,29 +2234,20 @@ type BackupTopic struct {
 	EndsWithErasedKey bool `protobuf:"varint,21,opt,name=ends_with_erased_key,json=endsWithErasedKey,proto3" json:"ends_with_erased_key,omitempty"`
 	// A value below this offset may have lost its tombstone in another partition.
 	RevivedBefore uint64 `protobuf:"varint,22,opt,name=revived_before,json=revivedBefore,proto3" json:"revived_before,omitempty"`
-	// Null values from before format 5 are values, and no tombstones. It needs export_version 6.
+	// Null values from before format 5 are values, and no tombstones.
 	KeepsNulls bool `protobuf:"varint,26,opt,name=keeps_nulls,json=keepsNulls,proto3" json:"keeps_nulls,omitempty"`
 	// Aborts may have left holes.
 	HasTransactions bool `protobuf:"varint,24,opt,name=has_transactions,json=hasTransactions,proto3" json:"has_transactions,omitempty"`
 	// The backup has holes in place of their records, even if they are committed by the time it reads them.
-	Open     []*OpenTransaction `protobuf:"bytes,25,rep,name=open,proto3" json:"open,omitempty"`
-	Settings *TopicSettings     `protobuf:"bytes,27,opt,name=settings,proto3" json:"settings,omitempty"`
-	// As in OffsetsResponse. No batch covers these offsets. It needs export_version 6.
+	Open []*OpenTransaction `protobuf:"bytes,25,rep,name=open,proto3" json:"open,omitempty"`
+	// Always set. A plan without it is from a node that is too old.
+	Settings *TopicSettings `protobuf:"bytes,27,opt,name=settings,proto3" json:"settings,omitempty"`
+	// As in OffsetsResponse. No batch covers these offsets.
 	Gaps []uint64 `protobuf:"varint,60,rep,packed,name=gaps,proto3" json:"gaps,omitempty"`
-	// The last raises of the partition's age, as an encoded entry.AgeRaises. It needs export_version 6.
-	AgeRaises []byte `protobuf:"bytes,61,opt,name=age_raises,json=ageRaises,proto3" json:"age_raises,omitempty"`
-	// Protocol 5 has these in place of settings. Nodes send both, and only package apiconf needs to know.
-	RetainNanos        int64  `protobuf:"varint,5,opt,name=retain_nanos,json=retainNanos,proto3" json:"retain_nanos,omitempty"`
-	RetainBytes        int64  `protobuf:"varint,6,opt,name=retain_bytes,json=retainBytes,proto3" json:"retain_bytes,omitempty"`
-	KeepUnfinished     bool   `protobuf:"varint,7,opt,name=keep_unfinished,json=keepUnfinished,proto3" json:"keep_unfinished,omitempty"`
-	Keys               uint32 `protobuf:"varint,9,opt,name=keys,proto3" json:"keys,omitempty"`
-	TombstoneNanos     int64  `protobuf:"varint,10,opt,name=tombstone_nanos,json=tombstoneNanos,proto3" json:"tombstone_nanos,omitempty"`
-	AppendOnly         bool   `protobuf:"varint,14,opt,name=append_only,json=appendOnly,proto3" json:"append_only,omitempty"`
-	Partitions         uint32 `protobuf:"varint,16,opt,name=partitions,proto3" json:"partitions,omitempty"`
-	CompactionLagNanos int64  `protobuf:"varint,17,opt,name=compaction_lag_nanos,json=compactionLagNanos,proto3" json:"compaction_lag_nanos,omitempty"`
-	Compression        uint32 `protobuf:"varint,23,opt,name=compression,proto3" json:"compression,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// The last raises of the partition's age, as an encoded entry.AgeRaises.
+	AgeRaises     []byte `protobuf:"bytes,61,opt,name=age_raises,json=ageRaises,proto3" json:"age_raises,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *BackupTopic) Reset() {
@@ -2377,69 +2425,6 @@ func (x *BackupTopic) GetAgeRaises() []byte {
 		return x.AgeRaises
 	}
 	return nil
-}
-
-func (x *BackupTopic) GetRetainNanos() int64 {
-	if x != nil {
-		return x.RetainNanos
-	}
-	return 0
-}
-
-func (x *BackupTopic) GetRetainBytes() int64 {
-	if x != nil {
-		return x.RetainBytes
-	}
-	return 0
-}
-
-func (x *BackupTopic) GetKeepUnfinished() bool {
-	if x != nil {
-		return x.KeepUnfinished
-	}
-	return false
-}
-
-func (x *BackupTopic) GetKeys() uint32 {
-	if x != nil {
-		return x.Keys
-	}
-	return 0
-}
-
-func (x *BackupTopic) GetTombstoneNanos() int64 {
-	if x != nil {
-		return x.TombstoneNanos
-	}
-	return 0
-}
-
-func (x *BackupTopic) GetAppendOnly() bool {
-	if x != nil {
-		return x.AppendOnly
-	}
-	return false
-}
-
-func (x *BackupTopic) GetPartitions() uint32 {
-	if x != nil {
-		return x.Partitions
-	}
-	return 0
-}
-
-func (x *BackupTopic) GetCompactionLagNanos() int64 {
-	if x != nil {
-		return x.CompactionLagNanos
-	}
-	return 0
-}
-
-func (x *BackupTopic) GetCompression() uint32 {
-	if x != nil {
-		return x.Compression
-	}
-	return 0
 }
 
 type FetchBackupRequest struct {
@@ -2638,9 +2623,9 @@ func (x *BackupBatch) GetTimestamp() int64 {
 type OffsetsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Time  *int64                 `protobuf:"varint,1,opt,name=time,proto3,oneof" json:"time,omitempty"`
-	// Only for Offsets, where the proxies of protocol 5 set it. Any other is too old.
-	Positions bool   `protobuf:"varint,2,opt,name=positions,proto3" json:"positions,omitempty"`
-	Topic     string `protobuf:"bytes,3,opt,name=topic,proto3" json:"topic,omitempty"`
+	// As in FetchRequest.
+	IsTooOld bool   `protobuf:"varint,2,opt,name=is_too_old,json=isTooOld,proto3" json:"is_too_old,omitempty"`
+	Topic    string `protobuf:"bytes,3,opt,name=topic,proto3" json:"topic,omitempty"`
 	// As in log.v1.TopicOffsetsRequest.
 	Last          uint64 `protobuf:"varint,4,opt,name=last,proto3" json:"last,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2684,9 +2669,9 @@ func (x *OffsetsRequest) GetTime() int64 {
 	return 0
 }
 
-func (x *OffsetsRequest) GetPositions() bool {
+func (x *OffsetsRequest) GetIsTooOld() bool {
 	if x != nil {
-		return x.Positions
+		return x.IsTooOld
 	}
 	return false
 }
@@ -2913,7 +2898,7 @@ type ClusterView struct {
 	// The node has caught up with a leader since it started.
 	Ready    bool `protobuf:"varint,8,opt,name=ready,proto3" json:"ready,omitempty"`
 	Draining bool `protobuf:"varint,9,opt,name=draining,proto3" json:"draining,omitempty"`
-	// True on every ready node. The programs of protocol 5 need it.
+	// True on every ready node. Without it, a proxy that is too old would blame the cluster's format.
 	Topics bool `protobuf:"varint,10,opt,name=topics,proto3" json:"topics,omitempty"`
 	// The availability zone of the node that sends this view; empty if it has none.
 	Zone string `protobuf:"bytes,11,opt,name=zone,proto3" json:"zone,omitempty"`
@@ -2932,7 +2917,7 @@ type ClusterView struct {
 	// This node's release, and the free space of its disk.
 	Version       string  `protobuf:"bytes,17,opt,name=version,proto3" json:"version,omitempty"`
 	DiskFreeBytes *uint64 `protobuf:"varint,18,opt,name=disk_free_bytes,json=diskFreeBytes,proto3,oneof" json:"disk_free_bytes,omitempty"`
-	// The number of package protocol. Protocol 5 omits it.
+	// The number of package protocol.
 	Protocol uint32 `protobuf:"varint,19,opt,name=protocol,proto3" json:"protocol,omitempty"`
 	// The clusters that a mirror has linked to this one. Their proxies may move here after a failover.
 	LinkedClusterIds []string `protobuf:"bytes,20,rep,name=linked_cluster_ids,json=linkedClusterIds,proto3" json:"linked_cluster_ids,omitempty"`
@@ -5584,10 +5569,10 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\vappend_time\x18\a \x01(\x03R\n" +
 	"appendTime\x12\x1d\n" +
 	"\n" +
-	"kept_frame\x18\b \x01(\bR\tkeptFrame\"h\n" +
+	"kept_frame\x18\b \x01(\bR\tkeptFrame\"t\n" +
 	"\x0fFetchKeyRequest\x12\x18\n" +
-	"\arequest\x18\x01 \x01(\fR\arequest\x12\x18\n" +
-	"\ahistory\x18\x02 \x01(\bR\ahistory\x12!\n" +
+	"\arequest\x18\x01 \x01(\fR\arequest\x12$\n" +
+	"\x04read\x18\x02 \x01(\x0e2\x10.node.v1.KeyReadR\x04read\x12!\n" +
 	"\fmin_position\x18\x03 \x01(\x04R\vminPosition\"J\n" +
 	"\x10FetchKeyResponse\x12\x1a\n" +
 	"\bresponse\x18\x01 \x01(\fR\bresponse\x12\x1a\n" +
@@ -5621,35 +5606,36 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\texclusive\x18\x04 \x01(\bR\texclusive\x12\x1b\n" +
 	"\ttake_over\x18\x05 \x01(\bR\btakeOver\x12+\n" +
 	"\x12take_over_after_ms\x18\x06 \x01(\rR\x0ftakeOverAfterMs\x12%\n" +
-	"\x0eall_partitions\x18\a \x01(\bR\rallPartitions\"\xad\x02\n" +
+	"\x0eall_partitions\x18\a \x01(\bR\rallPartitions\"\x8e\x02\n" +
 	"\x12HoldCursorResponse\x12\x19\n" +
 	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x16\n" +
 	"\x06offset\x18\x03 \x01(\x04R\x06offset\x12\x18\n" +
 	"\askipped\x18\x04 \x01(\x04R\askipped\x12\x1a\n" +
-	"\bposition\x18\x05 \x01(\x04R\bposition\x12#\n" +
-	"\rrecord_checks\x18\x06 \x01(\bR\frecordChecks\x12!\n" +
+	"\bposition\x18\x05 \x01(\x04R\bposition\x12!\n" +
 	"\fclean_offset\x18\a \x01(\x04R\vcleanOffset\x12\x1e\n" +
 	"\n" +
 	"partitions\x18\b \x01(\rR\n" +
 	"partitions\x12\x1a\n" +
 	"\bbookmark\x18\t \x01(\tR\bbookmark\x12\x14\n" +
 	"\x05index\x18\n" +
-	" \x01(\x04R\x05index\"\xd5\x01\n" +
+	" \x01(\x04R\x05indexJ\x04\b\x06\x10\a\"\xd5\x01\n" +
 	"\x0eAppendResponse\x12%\n" +
 	"\x0efirst_sequence\x18\x01 \x01(\x04R\rfirstSequence\x12!\n" +
 	"\ffirst_offset\x18\x02 \x01(\x04R\vfirstOffset\x12\x14\n" +
 	"\x05count\x18\x03 \x01(\rR\x05count\x12\x1c\n" +
 	"\tduplicate\x18\x04 \x01(\bR\tduplicate\x12\x1a\n" +
 	"\bposition\x18\x05 \x01(\x04R\bposition\x12)\n" +
-	"\x05parts\x18\x06 \x03(\v2\x13.node.v1.PartResultR\x05parts\"\xb5\x04\n" +
+	"\x05parts\x18\x06 \x03(\v2\x13.node.v1.PartResultR\x05parts\"\xcd\x04\n" +
 	"\fFetchRequest\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12!\n" +
 	"\fmin_position\x18\x02 \x01(\x04R\vminPosition\x12\x1b\n" +
 	"\tmax_bytes\x18\x03 \x01(\rR\bmaxBytes\x12\x17\n" +
 	"\await_ms\x18\x04 \x01(\rR\x06waitMs\x12!\n" +
 	"\fheartbeat_ms\x18\x05 \x01(\rR\vheartbeatMs\x12\"\n" +
-	"\flinearizable\x18\x06 \x01(\bR\flinearizable\x12\x14\n" +
+	"\flinearizable\x18\x06 \x01(\bR\flinearizable\x12\x1c\n" +
+	"\n" +
+	"is_too_old\x18\b \x01(\bR\bisTooOld\x12\x14\n" +
 	"\x05topic\x18\t \x01(\tR\x05topic\x12\x19\n" +
 	"\btopic_id\x18\n" +
 	" \x01(\x04R\atopicId\x12\x1d\n" +
@@ -5665,7 +5651,7 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\vwith_stamps\x18\x16 \x01(\bR\n" +
 	"withStamps\x12\x1f\n" +
 	"\vmax_records\x18\x17 \x01(\rR\n" +
-	"maxRecordsJ\x04\b\a\x10\bJ\x04\b\b\x10\t\"\xfb\x02\n" +
+	"maxRecordsJ\x04\b\a\x10\b\"\xfb\x02\n" +
 	"\rFetchResponse\x12(\n" +
 	"\abatches\x18\x01 \x03(\v2\x0e.node.v1.BatchR\abatches\x12\x18\n" +
 	"\avisible\x18\x02 \x01(\x04R\avisible\x12\x19\n" +
@@ -5735,7 +5721,7 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"partitions\x18\a \x01(\rR\n" +
 	"partitions\x120\n" +
 	"\x14compaction_lag_nanos\x18\b \x01(\x03R\x12compactionLagNanos\x12 \n" +
-	"\vcompression\x18\t \x01(\rR\vcompression\"\xf9\a\n" +
+	"\vcompression\x18\t \x01(\rR\vcompression\"\xee\x05\n" +
 	"\vBackupTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x14\n" +
@@ -5759,20 +5745,9 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\bsettings\x18\x1b \x01(\v2\x16.node.v1.TopicSettingsR\bsettings\x12\x12\n" +
 	"\x04gaps\x18< \x03(\x04R\x04gaps\x12\x1d\n" +
 	"\n" +
-	"age_raises\x18= \x01(\fR\tageRaises\x12!\n" +
-	"\fretain_nanos\x18\x05 \x01(\x03R\vretainNanos\x12!\n" +
-	"\fretain_bytes\x18\x06 \x01(\x03R\vretainBytes\x12'\n" +
-	"\x0fkeep_unfinished\x18\a \x01(\bR\x0ekeepUnfinished\x12\x12\n" +
-	"\x04keys\x18\t \x01(\rR\x04keys\x12'\n" +
-	"\x0ftombstone_nanos\x18\n" +
-	" \x01(\x03R\x0etombstoneNanos\x12\x1f\n" +
-	"\vappend_only\x18\x0e \x01(\bR\n" +
-	"appendOnly\x12\x1e\n" +
-	"\n" +
-	"partitions\x18\x10 \x01(\rR\n" +
-	"partitions\x120\n" +
-	"\x14compaction_lag_nanos\x18\x11 \x01(\x03R\x12compactionLagNanos\x12 \n" +
-	"\vcompression\x18\x17 \x01(\rR\vcompression\"V\n" +
+	"age_raises\x18= \x01(\fR\tageRaisesJ\x04\b\x05\x10\x06J\x04\b\x06\x10\aJ\x04\b\a\x10\bJ\x04\b\t\x10\n" +
+	"J\x04\b\n" +
+	"\x10\vJ\x04\b\x0e\x10\x0fJ\x04\b\x10\x10\x11J\x04\b\x11\x10\x12J\x04\b\x17\x10\x18\"V\n" +
 	"\x12FetchBackupRequest\x12'\n" +
 	"\x04plan\x18\x01 \x01(\v2\x13.node.v1.BackupPlanR\x04plan\x12\x17\n" +
 	"\await_ms\x18\x02 \x01(\rR\x06waitMs\"y\n" +
@@ -5788,7 +5763,8 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\ttimestamp\x18\x05 \x01(\x03R\ttimestamp\"z\n" +
 	"\x0eOffsetsRequest\x12\x17\n" +
 	"\x04time\x18\x01 \x01(\x03H\x00R\x04time\x88\x01\x01\x12\x1c\n" +
-	"\tpositions\x18\x02 \x01(\bR\tpositions\x12\x14\n" +
+	"\n" +
+	"is_too_old\x18\x02 \x01(\bR\bisTooOld\x12\x14\n" +
 	"\x05topic\x18\x03 \x01(\tR\x05topic\x12\x12\n" +
 	"\x04last\x18\x04 \x01(\x04R\x04lastB\a\n" +
 	"\x05_time\"\xe3\x02\n" +
@@ -6048,13 +6024,15 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"\vproducer_id\x18\x01 \x01(\x03R\n" +
 	"producerId\x12\x16\n" +
 	"\x06opened\x18\x02 \x01(\x04R\x06opened\x12!\n" +
-	"\ffirst_offset\x18\x03 \x01(\x04R\vfirstOffset2\xf8\x12\n" +
+	"\ffirst_offset\x18\x03 \x01(\x04R\vfirstOffset*X\n" +
+	"\aKeyRead\x12\x10\n" +
+	"\fKEY_READ_GET\x10\x00\x12\x14\n" +
+	"\x10KEY_READ_HISTORY\x10\x01\x12\x11\n" +
+	"\rKEY_READ_MANY\x10\x02\x12\x12\n" +
+	"\x0eKEY_READ_RANGE\x10\x032\xa9\x10\n" +
 	"\x04Node\x12?\n" +
-	"\x06Append\x12\x16.node.v1.AppendRequest\x1a\x17.node.v1.AppendResponse\"\x00(\x010\x01\x12D\n" +
-	"\vAppendKafka\x12\x16.node.v1.AppendRequest\x1a\x17.node.v1.AppendResponse\"\x00(\x010\x01\x12A\n" +
-	"\bFetchKey\x12\x18.node.v1.FetchKeyRequest\x1a\x19.node.v1.FetchKeyResponse\"\x00\x12B\n" +
-	"\tFetchKeys\x12\x18.node.v1.FetchKeyRequest\x1a\x19.node.v1.FetchKeyResponse\"\x00\x12F\n" +
-	"\rFetchKeyRange\x12\x18.node.v1.FetchKeyRequest\x1a\x19.node.v1.FetchKeyResponse\"\x00\x12I\n" +
+	"\x06Append\x12\x16.node.v1.AppendRequest\x1a\x17.node.v1.AppendResponse\"\x00(\x010\x01\x12A\n" +
+	"\bFetchKey\x12\x18.node.v1.FetchKeyRequest\x1a\x19.node.v1.FetchKeyResponse\"\x00\x12I\n" +
 	"\n" +
 	"GatherKeys\x12\x1a.node.v1.GatherKeysRequest\x1a\x1b.node.v1.GatherKeysResponse\"\x000\x01\x12=\n" +
 	"\n" +
@@ -6084,13 +6062,10 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"InstallKey\x12\x1a.node.v1.InstallKeyRequest\x1a\x10.node.v1.Keyring\"\x00\x124\n" +
 	"\x06UseKey\x12\x16.node.v1.UseKeyRequest\x1a\x10.node.v1.Keyring\"\x00\x12:\n" +
 	"\tRemoveKey\x12\x19.node.v1.RemoveKeyRequest\x1a\x10.node.v1.Keyring\"\x00\x12?\n" +
-	"\x06Tunnel\x12\x16.node.v1.TunnelRequest\x1a\x17.node.v1.TunnelResponse\"\x00(\x010\x01\x12C\n" +
-	"\n" +
-	"AppendKeys\x12\x16.node.v1.AppendRequest\x1a\x17.node.v1.AppendResponse\"\x00(\x010\x01\x128\n" +
-	"\x05Fetch\x12\x15.node.v1.FetchRequest\x1a\x16.node.v1.FetchResponse\"\x00\x12@\n" +
-	"\vFetchStream\x12\x15.node.v1.FetchRequest\x1a\x16.node.v1.FetchResponse\"\x000\x01\x12>\n" +
-	"\aOffsets\x12\x17.node.v1.OffsetsRequest\x1a\x18.node.v1.OffsetsResponse\"\x00\x12L\n" +
-	"\vFetchBackup\x12\x1b.node.v1.FetchBackupRequest\x1a\x1c.node.v1.FetchBackupResponse\"\x000\x01B6Z4github.com/logd-io/logd/internal/wire/node/v1;nodev1b\x06proto3"
+	"\x06Tunnel\x12\x16.node.v1.TunnelRequest\x1a\x17.node.v1.TunnelResponse\"\x00(\x010\x01\x12D\n" +
+	"\vAppendKafka\x12\x16.node.v1.AppendRequest\x1a\x17.node.v1.AppendResponse\"\x00(\x010\x01\x12B\n" +
+	"\tFetchKeys\x12\x18.node.v1.FetchKeyRequest\x1a\x19.node.v1.FetchKeyResponse\"\x00\x12F\n" +
+	"\rFetchKeyRange\x12\x18.node.v1.FetchKeyRequest\x1a\x19.node.v1.FetchKeyResponse\"\x00B6Z4github.com/logd-io/logd/internal/wire/node/v1;nodev1b\x06proto3"
 
 var (
 	file_node_v1_node_proto_rawDescOnce sync.Once
@@ -6104,193 +6079,186 @@ func file_node_v1_node_proto_rawDescGZIP() []byte {
 	return file_node_v1_node_proto_rawDescData
 }
 
+var file_node_v1_node_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
 var file_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 76)
 var file_node_v1_node_proto_goTypes = []any{
-	(*AppendRequest)(nil),              // 0: node.v1.AppendRequest
-	(*Part)(nil),                       // 1: node.v1.Part
-	(*KafkaBatch)(nil),                 // 2: node.v1.KafkaBatch
-	(*PartResult)(nil),                 // 3: node.v1.PartResult
-	(*FetchKeyRequest)(nil),            // 4: node.v1.FetchKeyRequest
-	(*FetchKeyResponse)(nil),           // 5: node.v1.FetchKeyResponse
-	(*GatherKeysRequest)(nil),          // 6: node.v1.GatherKeysRequest
-	(*GatheredRead)(nil),               // 7: node.v1.GatheredRead
-	(*GatherKeysResponse)(nil),         // 8: node.v1.GatherKeysResponse
-	(*GatheredResult)(nil),             // 9: node.v1.GatheredResult
-	(*FinishRequest)(nil),              // 10: node.v1.FinishRequest
-	(*FinishResponse)(nil),             // 11: node.v1.FinishResponse
-	(*FinishAnswer)(nil),               // 12: node.v1.FinishAnswer
-	(*HoldCursorRequest)(nil),          // 13: node.v1.HoldCursorRequest
-	(*HoldCursorResponse)(nil),         // 14: node.v1.HoldCursorResponse
-	(*AppendResponse)(nil),             // 15: node.v1.AppendResponse
-	(*FetchRequest)(nil),               // 16: node.v1.FetchRequest
-	(*FetchResponse)(nil),              // 17: node.v1.FetchResponse
-	(*WholeFrame)(nil),                 // 18: node.v1.WholeFrame
-	(*Batch)(nil),                      // 19: node.v1.Batch
-	(*PlanBackupRequest)(nil),          // 20: node.v1.PlanBackupRequest
-	(*BackupPlan)(nil),                 // 21: node.v1.BackupPlan
-	(*TopicSettings)(nil),              // 22: node.v1.TopicSettings
-	(*BackupTopic)(nil),                // 23: node.v1.BackupTopic
-	(*FetchBackupRequest)(nil),         // 24: node.v1.FetchBackupRequest
-	(*FetchBackupResponse)(nil),        // 25: node.v1.FetchBackupResponse
-	(*BackupBatch)(nil),                // 26: node.v1.BackupBatch
-	(*OffsetsRequest)(nil),             // 27: node.v1.OffsetsRequest
-	(*OffsetsResponse)(nil),            // 28: node.v1.OffsetsResponse
-	(*WatchClusterRequest)(nil),        // 29: node.v1.WatchClusterRequest
-	(*ClusterView)(nil),                // 30: node.v1.ClusterView
-	(*Peer)(nil),                       // 31: node.v1.Peer
-	(*JoinRequest)(nil),                // 32: node.v1.JoinRequest
-	(*JoinResponse)(nil),               // 33: node.v1.JoinResponse
-	(*PromiseRequest)(nil),             // 34: node.v1.PromiseRequest
-	(*PromiseResponse)(nil),            // 35: node.v1.PromiseResponse
-	(*UpgradeRequest)(nil),             // 36: node.v1.UpgradeRequest
-	(*UpgradeResponse)(nil),            // 37: node.v1.UpgradeResponse
-	(*StatsRequest)(nil),               // 38: node.v1.StatsRequest
-	(*StatsResponse)(nil),              // 39: node.v1.StatsResponse
-	(*Retention)(nil),                  // 40: node.v1.Retention
-	(*Hold)(nil),                       // 41: node.v1.Hold
-	(*Autopilot)(nil),                  // 42: node.v1.Autopilot
-	(*ServerHealth)(nil),               // 43: node.v1.ServerHealth
-	(*FetchEntriesRequest)(nil),        // 44: node.v1.FetchEntriesRequest
-	(*FetchEntriesResponse)(nil),       // 45: node.v1.FetchEntriesResponse
-	(*Entry)(nil),                      // 46: node.v1.Entry
-	(*FetchCheckpointRequest)(nil),     // 47: node.v1.FetchCheckpointRequest
-	(*FetchCheckpointResponse)(nil),    // 48: node.v1.FetchCheckpointResponse
-	(*ReadIndexRequest)(nil),           // 49: node.v1.ReadIndexRequest
-	(*ReadIndexResponse)(nil),          // 50: node.v1.ReadIndexResponse
-	(*CompareHashRequest)(nil),         // 51: node.v1.CompareHashRequest
-	(*CompareHashResponse)(nil),        // 52: node.v1.CompareHashResponse
-	(*TransferLeadershipRequest)(nil),  // 53: node.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 54: node.v1.TransferLeadershipResponse
-	(*RemovePeerRequest)(nil),          // 55: node.v1.RemovePeerRequest
-	(*RemovePeerResponse)(nil),         // 56: node.v1.RemovePeerResponse
-	(*ForceVoteRequest)(nil),           // 57: node.v1.ForceVoteRequest
-	(*ForceVoteResponse)(nil),          // 58: node.v1.ForceVoteResponse
-	(*ListKeysRequest)(nil),            // 59: node.v1.ListKeysRequest
-	(*InstallKeyRequest)(nil),          // 60: node.v1.InstallKeyRequest
-	(*UseKeyRequest)(nil),              // 61: node.v1.UseKeyRequest
-	(*RemoveKeyRequest)(nil),           // 62: node.v1.RemoveKeyRequest
-	(*Keyring)(nil),                    // 63: node.v1.Keyring
-	(*GossipKey)(nil),                  // 64: node.v1.GossipKey
-	(*TunnelRequest)(nil),              // 65: node.v1.TunnelRequest
-	(*TunnelResponse)(nil),             // 66: node.v1.TunnelResponse
-	(*OpenTransaction)(nil),            // 67: node.v1.OpenTransaction
-	nil,                                // 68: node.v1.Retention.TopicAgeNanosEntry
-	nil,                                // 69: node.v1.Retention.TopicBytesEntry
-	nil,                                // 70: node.v1.Retention.TopicKeepsUnfinishedEntry
-	nil,                                // 71: node.v1.Retention.TopicKeysEntry
-	nil,                                // 72: node.v1.Retention.TopicTombstoneNanosEntry
-	nil,                                // 73: node.v1.Retention.TopicAppendOnlyEntry
-	nil,                                // 74: node.v1.Retention.TopicCompactionLagNanosEntry
-	nil,                                // 75: node.v1.Retention.TopicPartitionsEntry
+	(KeyRead)(0),                       // 0: node.v1.KeyRead
+	(*AppendRequest)(nil),              // 1: node.v1.AppendRequest
+	(*Part)(nil),                       // 2: node.v1.Part
+	(*KafkaBatch)(nil),                 // 3: node.v1.KafkaBatch
+	(*PartResult)(nil),                 // 4: node.v1.PartResult
+	(*FetchKeyRequest)(nil),            // 5: node.v1.FetchKeyRequest
+	(*FetchKeyResponse)(nil),           // 6: node.v1.FetchKeyResponse
+	(*GatherKeysRequest)(nil),          // 7: node.v1.GatherKeysRequest
+	(*GatheredRead)(nil),               // 8: node.v1.GatheredRead
+	(*GatherKeysResponse)(nil),         // 9: node.v1.GatherKeysResponse
+	(*GatheredResult)(nil),             // 10: node.v1.GatheredResult
+	(*FinishRequest)(nil),              // 11: node.v1.FinishRequest
+	(*FinishResponse)(nil),             // 12: node.v1.FinishResponse
+	(*FinishAnswer)(nil),               // 13: node.v1.FinishAnswer
+	(*HoldCursorRequest)(nil),          // 14: node.v1.HoldCursorRequest
+	(*HoldCursorResponse)(nil),         // 15: node.v1.HoldCursorResponse
+	(*AppendResponse)(nil),             // 16: node.v1.AppendResponse
+	(*FetchRequest)(nil),               // 17: node.v1.FetchRequest
+	(*FetchResponse)(nil),              // 18: node.v1.FetchResponse
+	(*WholeFrame)(nil),                 // 19: node.v1.WholeFrame
+	(*Batch)(nil),                      // 20: node.v1.Batch
+	(*PlanBackupRequest)(nil),          // 21: node.v1.PlanBackupRequest
+	(*BackupPlan)(nil),                 // 22: node.v1.BackupPlan
+	(*TopicSettings)(nil),              // 23: node.v1.TopicSettings
+	(*BackupTopic)(nil),                // 24: node.v1.BackupTopic
+	(*FetchBackupRequest)(nil),         // 25: node.v1.FetchBackupRequest
+	(*FetchBackupResponse)(nil),        // 26: node.v1.FetchBackupResponse
+	(*BackupBatch)(nil),                // 27: node.v1.BackupBatch
+	(*OffsetsRequest)(nil),             // 28: node.v1.OffsetsRequest
+	(*OffsetsResponse)(nil),            // 29: node.v1.OffsetsResponse
+	(*WatchClusterRequest)(nil),        // 30: node.v1.WatchClusterRequest
+	(*ClusterView)(nil),                // 31: node.v1.ClusterView
+	(*Peer)(nil),                       // 32: node.v1.Peer
+	(*JoinRequest)(nil),                // 33: node.v1.JoinRequest
+	(*JoinResponse)(nil),               // 34: node.v1.JoinResponse
+	(*PromiseRequest)(nil),             // 35: node.v1.PromiseRequest
+	(*PromiseResponse)(nil),            // 36: node.v1.PromiseResponse
+	(*UpgradeRequest)(nil),             // 37: node.v1.UpgradeRequest
+	(*UpgradeResponse)(nil),            // 38: node.v1.UpgradeResponse
+	(*StatsRequest)(nil),               // 39: node.v1.StatsRequest
+	(*StatsResponse)(nil),              // 40: node.v1.StatsResponse
+	(*Retention)(nil),                  // 41: node.v1.Retention
+	(*Hold)(nil),                       // 42: node.v1.Hold
+	(*Autopilot)(nil),                  // 43: node.v1.Autopilot
+	(*ServerHealth)(nil),               // 44: node.v1.ServerHealth
+	(*FetchEntriesRequest)(nil),        // 45: node.v1.FetchEntriesRequest
+	(*FetchEntriesResponse)(nil),       // 46: node.v1.FetchEntriesResponse
+	(*Entry)(nil),                      // 47: node.v1.Entry
+	(*FetchCheckpointRequest)(nil),     // 48: node.v1.FetchCheckpointRequest
+	(*FetchCheckpointResponse)(nil),    // 49: node.v1.FetchCheckpointResponse
+	(*ReadIndexRequest)(nil),           // 50: node.v1.ReadIndexRequest
+	(*ReadIndexResponse)(nil),          // 51: node.v1.ReadIndexResponse
+	(*CompareHashRequest)(nil),         // 52: node.v1.CompareHashRequest
+	(*CompareHashResponse)(nil),        // 53: node.v1.CompareHashResponse
+	(*TransferLeadershipRequest)(nil),  // 54: node.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 55: node.v1.TransferLeadershipResponse
+	(*RemovePeerRequest)(nil),          // 56: node.v1.RemovePeerRequest
+	(*RemovePeerResponse)(nil),         // 57: node.v1.RemovePeerResponse
+	(*ForceVoteRequest)(nil),           // 58: node.v1.ForceVoteRequest
+	(*ForceVoteResponse)(nil),          // 59: node.v1.ForceVoteResponse
+	(*ListKeysRequest)(nil),            // 60: node.v1.ListKeysRequest
+	(*InstallKeyRequest)(nil),          // 61: node.v1.InstallKeyRequest
+	(*UseKeyRequest)(nil),              // 62: node.v1.UseKeyRequest
+	(*RemoveKeyRequest)(nil),           // 63: node.v1.RemoveKeyRequest
+	(*Keyring)(nil),                    // 64: node.v1.Keyring
+	(*GossipKey)(nil),                  // 65: node.v1.GossipKey
+	(*TunnelRequest)(nil),              // 66: node.v1.TunnelRequest
+	(*TunnelResponse)(nil),             // 67: node.v1.TunnelResponse
+	(*OpenTransaction)(nil),            // 68: node.v1.OpenTransaction
+	nil,                                // 69: node.v1.Retention.TopicAgeNanosEntry
+	nil,                                // 70: node.v1.Retention.TopicBytesEntry
+	nil,                                // 71: node.v1.Retention.TopicKeepsUnfinishedEntry
+	nil,                                // 72: node.v1.Retention.TopicKeysEntry
+	nil,                                // 73: node.v1.Retention.TopicTombstoneNanosEntry
+	nil,                                // 74: node.v1.Retention.TopicAppendOnlyEntry
+	nil,                                // 75: node.v1.Retention.TopicCompactionLagNanosEntry
+	nil,                                // 76: node.v1.Retention.TopicPartitionsEntry
 }
 var file_node_v1_node_proto_depIdxs = []int32{
-	1,  // 0: node.v1.AppendRequest.parts:type_name -> node.v1.Part
-	2,  // 1: node.v1.Part.kafka:type_name -> node.v1.KafkaBatch
-	7,  // 2: node.v1.GatherKeysRequest.reads:type_name -> node.v1.GatheredRead
-	4,  // 3: node.v1.GatheredRead.fetch:type_name -> node.v1.FetchKeyRequest
-	9,  // 4: node.v1.GatherKeysResponse.results:type_name -> node.v1.GatheredResult
-	5,  // 5: node.v1.GatheredResult.fetched:type_name -> node.v1.FetchKeyResponse
-	12, // 6: node.v1.FinishResponse.answers:type_name -> node.v1.FinishAnswer
-	3,  // 7: node.v1.AppendResponse.parts:type_name -> node.v1.PartResult
-	19, // 8: node.v1.FetchResponse.batches:type_name -> node.v1.Batch
-	18, // 9: node.v1.FetchResponse.frame:type_name -> node.v1.WholeFrame
-	23, // 10: node.v1.BackupPlan.topics:type_name -> node.v1.BackupTopic
-	23, // 11: node.v1.BackupPlan.dead_letters:type_name -> node.v1.BackupTopic
-	67, // 12: node.v1.BackupTopic.open:type_name -> node.v1.OpenTransaction
-	22, // 13: node.v1.BackupTopic.settings:type_name -> node.v1.TopicSettings
-	21, // 14: node.v1.FetchBackupRequest.plan:type_name -> node.v1.BackupPlan
-	26, // 15: node.v1.FetchBackupResponse.batches:type_name -> node.v1.BackupBatch
-	31, // 16: node.v1.ClusterView.peers:type_name -> node.v1.Peer
-	31, // 17: node.v1.StatsResponse.peers:type_name -> node.v1.Peer
-	42, // 18: node.v1.StatsResponse.autopilot:type_name -> node.v1.Autopilot
-	41, // 19: node.v1.StatsResponse.hold:type_name -> node.v1.Hold
-	40, // 20: node.v1.StatsResponse.retention:type_name -> node.v1.Retention
-	68, // 21: node.v1.Retention.topic_age_nanos:type_name -> node.v1.Retention.TopicAgeNanosEntry
-	69, // 22: node.v1.Retention.topic_bytes:type_name -> node.v1.Retention.TopicBytesEntry
-	70, // 23: node.v1.Retention.topic_keeps_unfinished:type_name -> node.v1.Retention.TopicKeepsUnfinishedEntry
-	71, // 24: node.v1.Retention.topic_keys:type_name -> node.v1.Retention.TopicKeysEntry
-	72, // 25: node.v1.Retention.topic_tombstone_nanos:type_name -> node.v1.Retention.TopicTombstoneNanosEntry
-	73, // 26: node.v1.Retention.topic_append_only:type_name -> node.v1.Retention.TopicAppendOnlyEntry
-	74, // 27: node.v1.Retention.topic_compaction_lag_nanos:type_name -> node.v1.Retention.TopicCompactionLagNanosEntry
-	75, // 28: node.v1.Retention.topic_partitions:type_name -> node.v1.Retention.TopicPartitionsEntry
-	43, // 29: node.v1.Autopilot.servers:type_name -> node.v1.ServerHealth
-	46, // 30: node.v1.FetchEntriesResponse.entries:type_name -> node.v1.Entry
-	64, // 31: node.v1.Keyring.keys:type_name -> node.v1.GossipKey
-	0,  // 32: node.v1.Node.Append:input_type -> node.v1.AppendRequest
-	0,  // 33: node.v1.Node.AppendKafka:input_type -> node.v1.AppendRequest
-	4,  // 34: node.v1.Node.FetchKey:input_type -> node.v1.FetchKeyRequest
-	4,  // 35: node.v1.Node.FetchKeys:input_type -> node.v1.FetchKeyRequest
-	4,  // 36: node.v1.Node.FetchKeyRange:input_type -> node.v1.FetchKeyRequest
-	6,  // 37: node.v1.Node.GatherKeys:input_type -> node.v1.GatherKeysRequest
-	16, // 38: node.v1.Node.FetchTopic:input_type -> node.v1.FetchRequest
-	16, // 39: node.v1.Node.FetchTopicStream:input_type -> node.v1.FetchRequest
-	27, // 40: node.v1.Node.TopicOffsets:input_type -> node.v1.OffsetsRequest
-	13, // 41: node.v1.Node.HoldCursor:input_type -> node.v1.HoldCursorRequest
-	10, // 42: node.v1.Node.Finish:input_type -> node.v1.FinishRequest
-	20, // 43: node.v1.Node.PlanBackupPages:input_type -> node.v1.PlanBackupRequest
-	24, // 44: node.v1.Node.FetchBackupPages:input_type -> node.v1.FetchBackupRequest
-	29, // 45: node.v1.Node.WatchCluster:input_type -> node.v1.WatchClusterRequest
-	32, // 46: node.v1.Node.Join:input_type -> node.v1.JoinRequest
-	34, // 47: node.v1.Node.Promise:input_type -> node.v1.PromiseRequest
-	38, // 48: node.v1.Node.Stats:input_type -> node.v1.StatsRequest
-	44, // 49: node.v1.Node.FetchEntries:input_type -> node.v1.FetchEntriesRequest
-	47, // 50: node.v1.Node.StreamCheckpoint:input_type -> node.v1.FetchCheckpointRequest
-	49, // 51: node.v1.Node.ReadIndex:input_type -> node.v1.ReadIndexRequest
-	51, // 52: node.v1.Node.CompareHash:input_type -> node.v1.CompareHashRequest
-	53, // 53: node.v1.Node.TransferLeadership:input_type -> node.v1.TransferLeadershipRequest
-	55, // 54: node.v1.Node.RemovePeer:input_type -> node.v1.RemovePeerRequest
-	57, // 55: node.v1.Node.ForceVote:input_type -> node.v1.ForceVoteRequest
-	36, // 56: node.v1.Node.Upgrade:input_type -> node.v1.UpgradeRequest
-	59, // 57: node.v1.Node.ListKeys:input_type -> node.v1.ListKeysRequest
-	60, // 58: node.v1.Node.InstallKey:input_type -> node.v1.InstallKeyRequest
-	61, // 59: node.v1.Node.UseKey:input_type -> node.v1.UseKeyRequest
-	62, // 60: node.v1.Node.RemoveKey:input_type -> node.v1.RemoveKeyRequest
-	65, // 61: node.v1.Node.Tunnel:input_type -> node.v1.TunnelRequest
-	0,  // 62: node.v1.Node.AppendKeys:input_type -> node.v1.AppendRequest
-	16, // 63: node.v1.Node.Fetch:input_type -> node.v1.FetchRequest
-	16, // 64: node.v1.Node.FetchStream:input_type -> node.v1.FetchRequest
-	27, // 65: node.v1.Node.Offsets:input_type -> node.v1.OffsetsRequest
-	24, // 66: node.v1.Node.FetchBackup:input_type -> node.v1.FetchBackupRequest
-	15, // 67: node.v1.Node.Append:output_type -> node.v1.AppendResponse
-	15, // 68: node.v1.Node.AppendKafka:output_type -> node.v1.AppendResponse
-	5,  // 69: node.v1.Node.FetchKey:output_type -> node.v1.FetchKeyResponse
-	5,  // 70: node.v1.Node.FetchKeys:output_type -> node.v1.FetchKeyResponse
-	5,  // 71: node.v1.Node.FetchKeyRange:output_type -> node.v1.FetchKeyResponse
-	8,  // 72: node.v1.Node.GatherKeys:output_type -> node.v1.GatherKeysResponse
-	17, // 73: node.v1.Node.FetchTopic:output_type -> node.v1.FetchResponse
-	17, // 74: node.v1.Node.FetchTopicStream:output_type -> node.v1.FetchResponse
-	28, // 75: node.v1.Node.TopicOffsets:output_type -> node.v1.OffsetsResponse
-	14, // 76: node.v1.Node.HoldCursor:output_type -> node.v1.HoldCursorResponse
-	11, // 77: node.v1.Node.Finish:output_type -> node.v1.FinishResponse
-	21, // 78: node.v1.Node.PlanBackupPages:output_type -> node.v1.BackupPlan
-	25, // 79: node.v1.Node.FetchBackupPages:output_type -> node.v1.FetchBackupResponse
-	30, // 80: node.v1.Node.WatchCluster:output_type -> node.v1.ClusterView
-	33, // 81: node.v1.Node.Join:output_type -> node.v1.JoinResponse
-	35, // 82: node.v1.Node.Promise:output_type -> node.v1.PromiseResponse
-	39, // 83: node.v1.Node.Stats:output_type -> node.v1.StatsResponse
-	45, // 84: node.v1.Node.FetchEntries:output_type -> node.v1.FetchEntriesResponse
-	48, // 85: node.v1.Node.StreamCheckpoint:output_type -> node.v1.FetchCheckpointResponse
-	50, // 86: node.v1.Node.ReadIndex:output_type -> node.v1.ReadIndexResponse
-	52, // 87: node.v1.Node.CompareHash:output_type -> node.v1.CompareHashResponse
-	54, // 88: node.v1.Node.TransferLeadership:output_type -> node.v1.TransferLeadershipResponse
-	56, // 89: node.v1.Node.RemovePeer:output_type -> node.v1.RemovePeerResponse
-	58, // 90: node.v1.Node.ForceVote:output_type -> node.v1.ForceVoteResponse
-	37, // 91: node.v1.Node.Upgrade:output_type -> node.v1.UpgradeResponse
-	63, // 92: node.v1.Node.ListKeys:output_type -> node.v1.Keyring
-	63, // 93: node.v1.Node.InstallKey:output_type -> node.v1.Keyring
-	63, // 94: node.v1.Node.UseKey:output_type -> node.v1.Keyring
-	63, // 95: node.v1.Node.RemoveKey:output_type -> node.v1.Keyring
-	66, // 96: node.v1.Node.Tunnel:output_type -> node.v1.TunnelResponse
-	15, // 97: node.v1.Node.AppendKeys:output_type -> node.v1.AppendResponse
-	17, // 98: node.v1.Node.Fetch:output_type -> node.v1.FetchResponse
-	17, // 99: node.v1.Node.FetchStream:output_type -> node.v1.FetchResponse
-	28, // 100: node.v1.Node.Offsets:output_type -> node.v1.OffsetsResponse
-	25, // 101: node.v1.Node.FetchBackup:output_type -> node.v1.FetchBackupResponse
-	67, // [67:102] is the sub-list for method output_type
-	32, // [32:67] is the sub-list for method input_type
-	32, // [32:32] is the sub-list for extension type_name
-	32, // [32:32] is the sub-list for extension extendee
-	0,  // [0:32] is the sub-list for field type_name
+	2,  // 0: node.v1.AppendRequest.parts:type_name -> node.v1.Part
+	3,  // 1: node.v1.Part.kafka:type_name -> node.v1.KafkaBatch
+	0,  // 2: node.v1.FetchKeyRequest.read:type_name -> node.v1.KeyRead
+	8,  // 3: node.v1.GatherKeysRequest.reads:type_name -> node.v1.GatheredRead
+	5,  // 4: node.v1.GatheredRead.fetch:type_name -> node.v1.FetchKeyRequest
+	10, // 5: node.v1.GatherKeysResponse.results:type_name -> node.v1.GatheredResult
+	6,  // 6: node.v1.GatheredResult.fetched:type_name -> node.v1.FetchKeyResponse
+	13, // 7: node.v1.FinishResponse.answers:type_name -> node.v1.FinishAnswer
+	4,  // 8: node.v1.AppendResponse.parts:type_name -> node.v1.PartResult
+	20, // 9: node.v1.FetchResponse.batches:type_name -> node.v1.Batch
+	19, // 10: node.v1.FetchResponse.frame:type_name -> node.v1.WholeFrame
+	24, // 11: node.v1.BackupPlan.topics:type_name -> node.v1.BackupTopic
+	24, // 12: node.v1.BackupPlan.dead_letters:type_name -> node.v1.BackupTopic
+	68, // 13: node.v1.BackupTopic.open:type_name -> node.v1.OpenTransaction
+	23, // 14: node.v1.BackupTopic.settings:type_name -> node.v1.TopicSettings
+	22, // 15: node.v1.FetchBackupRequest.plan:type_name -> node.v1.BackupPlan
+	27, // 16: node.v1.FetchBackupResponse.batches:type_name -> node.v1.BackupBatch
+	32, // 17: node.v1.ClusterView.peers:type_name -> node.v1.Peer
+	32, // 18: node.v1.StatsResponse.peers:type_name -> node.v1.Peer
+	43, // 19: node.v1.StatsResponse.autopilot:type_name -> node.v1.Autopilot
+	42, // 20: node.v1.StatsResponse.hold:type_name -> node.v1.Hold
+	41, // 21: node.v1.StatsResponse.retention:type_name -> node.v1.Retention
+	69, // 22: node.v1.Retention.topic_age_nanos:type_name -> node.v1.Retention.TopicAgeNanosEntry
+	70, // 23: node.v1.Retention.topic_bytes:type_name -> node.v1.Retention.TopicBytesEntry
+	71, // 24: node.v1.Retention.topic_keeps_unfinished:type_name -> node.v1.Retention.TopicKeepsUnfinishedEntry
+	72, // 25: node.v1.Retention.topic_keys:type_name -> node.v1.Retention.TopicKeysEntry
+	73, // 26: node.v1.Retention.topic_tombstone_nanos:type_name -> node.v1.Retention.TopicTombstoneNanosEntry
+	74, // 27: node.v1.Retention.topic_append_only:type_name -> node.v1.Retention.TopicAppendOnlyEntry
+	75, // 28: node.v1.Retention.topic_compaction_lag_nanos:type_name -> node.v1.Retention.TopicCompactionLagNanosEntry
+	76, // 29: node.v1.Retention.topic_partitions:type_name -> node.v1.Retention.TopicPartitionsEntry
+	44, // 30: node.v1.Autopilot.servers:type_name -> node.v1.ServerHealth
+	47, // 31: node.v1.FetchEntriesResponse.entries:type_name -> node.v1.Entry
+	65, // 32: node.v1.Keyring.keys:type_name -> node.v1.GossipKey
+	1,  // 33: node.v1.Node.Append:input_type -> node.v1.AppendRequest
+	5,  // 34: node.v1.Node.FetchKey:input_type -> node.v1.FetchKeyRequest
+	7,  // 35: node.v1.Node.GatherKeys:input_type -> node.v1.GatherKeysRequest
+	17, // 36: node.v1.Node.FetchTopic:input_type -> node.v1.FetchRequest
+	17, // 37: node.v1.Node.FetchTopicStream:input_type -> node.v1.FetchRequest
+	28, // 38: node.v1.Node.TopicOffsets:input_type -> node.v1.OffsetsRequest
+	14, // 39: node.v1.Node.HoldCursor:input_type -> node.v1.HoldCursorRequest
+	11, // 40: node.v1.Node.Finish:input_type -> node.v1.FinishRequest
+	21, // 41: node.v1.Node.PlanBackupPages:input_type -> node.v1.PlanBackupRequest
+	25, // 42: node.v1.Node.FetchBackupPages:input_type -> node.v1.FetchBackupRequest
+	30, // 43: node.v1.Node.WatchCluster:input_type -> node.v1.WatchClusterRequest
+	33, // 44: node.v1.Node.Join:input_type -> node.v1.JoinRequest
+	35, // 45: node.v1.Node.Promise:input_type -> node.v1.PromiseRequest
+	39, // 46: node.v1.Node.Stats:input_type -> node.v1.StatsRequest
+	45, // 47: node.v1.Node.FetchEntries:input_type -> node.v1.FetchEntriesRequest
+	48, // 48: node.v1.Node.StreamCheckpoint:input_type -> node.v1.FetchCheckpointRequest
+	50, // 49: node.v1.Node.ReadIndex:input_type -> node.v1.ReadIndexRequest
+	52, // 50: node.v1.Node.CompareHash:input_type -> node.v1.CompareHashRequest
+	54, // 51: node.v1.Node.TransferLeadership:input_type -> node.v1.TransferLeadershipRequest
+	56, // 52: node.v1.Node.RemovePeer:input_type -> node.v1.RemovePeerRequest
+	58, // 53: node.v1.Node.ForceVote:input_type -> node.v1.ForceVoteRequest
+	37, // 54: node.v1.Node.Upgrade:input_type -> node.v1.UpgradeRequest
+	60, // 55: node.v1.Node.ListKeys:input_type -> node.v1.ListKeysRequest
+	61, // 56: node.v1.Node.InstallKey:input_type -> node.v1.InstallKeyRequest
+	62, // 57: node.v1.Node.UseKey:input_type -> node.v1.UseKeyRequest
+	63, // 58: node.v1.Node.RemoveKey:input_type -> node.v1.RemoveKeyRequest
+	66, // 59: node.v1.Node.Tunnel:input_type -> node.v1.TunnelRequest
+	1,  // 60: node.v1.Node.AppendKafka:input_type -> node.v1.AppendRequest
+	5,  // 61: node.v1.Node.FetchKeys:input_type -> node.v1.FetchKeyRequest
+	5,  // 62: node.v1.Node.FetchKeyRange:input_type -> node.v1.FetchKeyRequest
+	16, // 63: node.v1.Node.Append:output_type -> node.v1.AppendResponse
+	6,  // 64: node.v1.Node.FetchKey:output_type -> node.v1.FetchKeyResponse
+	9,  // 65: node.v1.Node.GatherKeys:output_type -> node.v1.GatherKeysResponse
+	18, // 66: node.v1.Node.FetchTopic:output_type -> node.v1.FetchResponse
+	18, // 67: node.v1.Node.FetchTopicStream:output_type -> node.v1.FetchResponse
+	29, // 68: node.v1.Node.TopicOffsets:output_type -> node.v1.OffsetsResponse
+	15, // 69: node.v1.Node.HoldCursor:output_type -> node.v1.HoldCursorResponse
+	12, // 70: node.v1.Node.Finish:output_type -> node.v1.FinishResponse
+	22, // 71: node.v1.Node.PlanBackupPages:output_type -> node.v1.BackupPlan
+	26, // 72: node.v1.Node.FetchBackupPages:output_type -> node.v1.FetchBackupResponse
+	31, // 73: node.v1.Node.WatchCluster:output_type -> node.v1.ClusterView
+	34, // 74: node.v1.Node.Join:output_type -> node.v1.JoinResponse
+	36, // 75: node.v1.Node.Promise:output_type -> node.v1.PromiseResponse
+	40, // 76: node.v1.Node.Stats:output_type -> node.v1.StatsResponse
+	46, // 77: node.v1.Node.FetchEntries:output_type -> node.v1.FetchEntriesResponse
+	49, // 78: node.v1.Node.StreamCheckpoint:output_type -> node.v1.FetchCheckpointResponse
+	51, // 79: node.v1.Node.ReadIndex:output_type -> node.v1.ReadIndexResponse
+	53, // 80: node.v1.Node.CompareHash:output_type -> node.v1.CompareHashResponse
+	55, // 81: node.v1.Node.TransferLeadership:output_type -> node.v1.TransferLeadershipResponse
+	57, // 82: node.v1.Node.RemovePeer:output_type -> node.v1.RemovePeerResponse
+	59, // 83: node.v1.Node.ForceVote:output_type -> node.v1.ForceVoteResponse
+	38, // 84: node.v1.Node.Upgrade:output_type -> node.v1.UpgradeResponse
+	64, // 85: node.v1.Node.ListKeys:output_type -> node.v1.Keyring
+	64, // 86: node.v1.Node.InstallKey:output_type -> node.v1.Keyring
+	64, // 87: node.v1.Node.UseKey:output_type -> node.v1.Keyring
+	64, // 88: node.v1.Node.RemoveKey:output_type -> node.v1.Keyring
+	67, // 89: node.v1.Node.Tunnel:output_type -> node.v1.TunnelResponse
+	16, // 90: node.v1.Node.AppendKafka:output_type -> node.v1.AppendResponse
+	6,  // 91: node.v1.Node.FetchKeys:output_type -> node.v1.FetchKeyResponse
+	6,  // 92: node.v1.Node.FetchKeyRange:output_type -> node.v1.FetchKeyResponse
+	63, // [63:93] is the sub-list for method output_type
+	33, // [33:63] is the sub-list for method input_type
+	33, // [33:33] is the sub-list for extension type_name
+	33, // [33:33] is the sub-list for extension extendee
+	0,  // [0:33] is the sub-list for field type_name
 }
 
 func init() { file_node_v1_node_proto_init() }
@@ -6314,13 +6282,14 @@ func file_node_v1_node_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_node_v1_node_proto_rawDesc), len(file_node_v1_node_proto_rawDesc)),
-			NumEnums:      0,
+			NumEnums:      1,
 			NumMessages:   76,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
 		GoTypes:           file_node_v1_node_proto_goTypes,
 		DependencyIndexes: file_node_v1_node_proto_depIdxs,
+		EnumInfos:         file_node_v1_node_proto_enumTypes,
 		MessageInfos:      file_node_v1_node_proto_msgTypes,
 	}.Build()
 	File_node_v1_node_proto = out.File

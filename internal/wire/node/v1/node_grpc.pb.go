@@ -26,10 +26,7 @@ const _ = grpc.SupportPackageIsVersion9
 
 const (
 	Node_Append_FullMethodName             = "/node.v1.Node/Append"
-	Node_AppendKafka_FullMethodName        = "/node.v1.Node/AppendKafka"
 	Node_FetchKey_FullMethodName           = "/node.v1.Node/FetchKey"
-	Node_FetchKeys_FullMethodName          = "/node.v1.Node/FetchKeys"
-	Node_FetchKeyRange_FullMethodName      = "/node.v1.Node/FetchKeyRange"
 	Node_GatherKeys_FullMethodName         = "/node.v1.Node/GatherKeys"
 	Node_FetchTopic_FullMethodName         = "/node.v1.Node/FetchTopic"
 	Node_FetchTopicStream_FullMethodName   = "/node.v1.Node/FetchTopicStream"
@@ -55,11 +52,9 @@ const (
 	Node_UseKey_FullMethodName             = "/node.v1.Node/UseKey"
 	Node_RemoveKey_FullMethodName          = "/node.v1.Node/RemoveKey"
 	Node_Tunnel_FullMethodName             = "/node.v1.Node/Tunnel"
-	Node_AppendKeys_FullMethodName         = "/node.v1.Node/AppendKeys"
-	Node_Fetch_FullMethodName              = "/node.v1.Node/Fetch"
-	Node_FetchStream_FullMethodName        = "/node.v1.Node/FetchStream"
-	Node_Offsets_FullMethodName            = "/node.v1.Node/Offsets"
-	Node_FetchBackup_FullMethodName        = "/node.v1.Node/FetchBackup"
+	Node_AppendKafka_FullMethodName        = "/node.v1.Node/AppendKafka"
+	Node_FetchKeys_FullMethodName          = "/node.v1.Node/FetchKeys"
+	Node_FetchKeyRange_FullMethodName      = "/node.v1.Node/FetchKeyRange"
 )
 
 // NodeClient is the client API for Node service.
@@ -72,14 +67,8 @@ type NodeClient interface {
 	// acknowledgement then have an unknown outcome unless the reason says
 	// otherwise, and may be sent again with the same sequence.
 	Append(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[AppendRequest, AppendResponse], error)
-	// AppendKafka is Append for the batches of Kafka's clients. Each is one group, of up to 16 MiB, and gRPC
-	// limits the size of messages for each method.
-	AppendKafka(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[AppendRequest, AppendResponse], error)
-	// FetchKey is log.v1.Keys.Get or Read on a node that has reached a position.
+	// FetchKey is a read of log.v1.Keys on a node that has reached a position.
 	FetchKey(ctx context.Context, in *FetchKeyRequest, opts ...grpc.CallOption) (*FetchKeyResponse, error)
-	// FetchKeys and FetchKeyRange are FetchKey for log.v1.Keys.GetMany and ReadRange.
-	FetchKeys(ctx context.Context, in *FetchKeyRequest, opts ...grpc.CallOption) (*FetchKeyResponse, error)
-	FetchKeyRange(ctx context.Context, in *FetchKeyRequest, opts ...grpc.CallOption) (*FetchKeyResponse, error)
 	// GatherKeys is several independent calls of FetchKey for one principal. Each read gets one result, as soon as it ends.
 	GatherKeys(ctx context.Context, in *GatherKeysRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[GatherKeysResponse], error)
 	// FetchTopic reads batches once, waiting a bounded time for the requested position.
@@ -151,13 +140,11 @@ type NodeClient interface {
 	// this node. The caller makes its own TLS handshake inside. The tunnel ends as soon as
 	// either side closes.
 	Tunnel(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[TunnelRequest, TunnelResponse], error)
-	// Only the programs of protocol 5 call these. AppendKeys is Append, and FetchBackup is FetchBackupPages with one
-	// page. The others are FetchTopic, FetchTopicStream and TopicOffsets for the topic "default".
-	AppendKeys(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[AppendRequest, AppendResponse], error)
-	Fetch(ctx context.Context, in *FetchRequest, opts ...grpc.CallOption) (*FetchResponse, error)
-	FetchStream(ctx context.Context, in *FetchRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[FetchResponse], error)
-	Offsets(ctx context.Context, in *OffsetsRequest, opts ...grpc.CallOption) (*OffsetsResponse, error)
-	FetchBackup(ctx context.Context, in *FetchBackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[FetchBackupResponse], error)
+	// These are other names of Append and FetchKey. Protocol 6 needs them for Kafka's batches, for KEY_READ_MANY and for
+	// KEY_READ_RANGE, so proxies still call them. From protocol 7 on, nodes also serve all that under the plain names.
+	AppendKafka(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[AppendRequest, AppendResponse], error)
+	FetchKeys(ctx context.Context, in *FetchKeyRequest, opts ...grpc.CallOption) (*FetchKeyResponse, error)
+	FetchKeyRange(ctx context.Context, in *FetchKeyRequest, opts ...grpc.CallOption) (*FetchKeyResponse, error)
 }
 
 type nodeClient struct {
@@ -181,19 +168,6 @@ func (c *nodeClient) Append(ctx context.Context, opts ...grpc.CallOption) (grpc.
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Node_AppendClient = grpc.BidiStreamingClient[AppendRequest, AppendResponse]
 
-func (c *nodeClient) AppendKafka(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[AppendRequest, AppendResponse], error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[1], Node_AppendKafka_FullMethodName, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	x := &grpc.GenericClientStream[AppendRequest, AppendResponse]{ClientStream: stream}
-	return x, nil
-}
-
-// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
-type Node_AppendKafkaClient = grpc.BidiStreamingClient[AppendRequest, AppendResponse]
-
 func (c *nodeClient) FetchKey(ctx context.Context, in *FetchKeyRequest, opts ...grpc.CallOption) (*FetchKeyResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(FetchKeyResponse)
@@ -204,29 +178,9 @@ func (c *nodeClient) FetchKey(ctx context.Context, in *FetchKeyRequest, opts ...
 	return out, nil
 }
 
-func (c *nodeClient) FetchKeys(ctx context.Context, in *FetchKeyRequest, opts ...grpc.CallOption) (*FetchKeyResponse, error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(FetchKeyResponse)
-	err := c.cc.Invoke(ctx, Node_FetchKeys_FullMethodName, in, out, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
-
-func (c *nodeClient) FetchKeyRange(ctx context.Context, in *FetchKeyRequest, opts ...grpc.CallOption) (*FetchKeyResponse, error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(FetchKeyResponse)
-	err := c.cc.Invoke(ctx, Node_FetchKeyRange_FullMethodName, in, out, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
-
 func (c *nodeClient) GatherKeys(ctx context.Context, in *GatherKeysRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[GatherKeysResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[2], Node_GatherKeys_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[1], Node_GatherKeys_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -255,7 +209,7 @@ func (c *nodeClient) FetchTopic(ctx context.Context, in *FetchRequest, opts ...g
 
 func (c *nodeClient) FetchTopicStream(ctx context.Context, in *FetchRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[FetchResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[3], Node_FetchTopicStream_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[2], Node_FetchTopicStream_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -284,7 +238,7 @@ func (c *nodeClient) TopicOffsets(ctx context.Context, in *OffsetsRequest, opts 
 
 func (c *nodeClient) HoldCursor(ctx context.Context, in *HoldCursorRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[HoldCursorResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[4], Node_HoldCursor_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[3], Node_HoldCursor_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -313,7 +267,7 @@ func (c *nodeClient) Finish(ctx context.Context, in *FinishRequest, opts ...grpc
 
 func (c *nodeClient) PlanBackupPages(ctx context.Context, in *PlanBackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[BackupPlan], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[5], Node_PlanBackupPages_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[4], Node_PlanBackupPages_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -332,7 +286,7 @@ type Node_PlanBackupPagesClient = grpc.ServerStreamingClient[BackupPlan]
 
 func (c *nodeClient) FetchBackupPages(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[FetchBackupRequest, FetchBackupResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[6], Node_FetchBackupPages_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[5], Node_FetchBackupPages_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -345,7 +299,7 @@ type Node_FetchBackupPagesClient = grpc.BidiStreamingClient[FetchBackupRequest, 
 
 func (c *nodeClient) WatchCluster(ctx context.Context, in *WatchClusterRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ClusterView], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[7], Node_WatchCluster_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[6], Node_WatchCluster_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -394,7 +348,7 @@ func (c *nodeClient) Stats(ctx context.Context, in *StatsRequest, opts ...grpc.C
 
 func (c *nodeClient) FetchEntries(ctx context.Context, in *FetchEntriesRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[FetchEntriesResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[8], Node_FetchEntries_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[7], Node_FetchEntries_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -413,7 +367,7 @@ type Node_FetchEntriesClient = grpc.ServerStreamingClient[FetchEntriesResponse]
 
 func (c *nodeClient) StreamCheckpoint(ctx context.Context, in *FetchCheckpointRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[FetchCheckpointResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[9], Node_StreamCheckpoint_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[8], Node_StreamCheckpoint_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -532,7 +486,7 @@ func (c *nodeClient) RemoveKey(ctx context.Context, in *RemoveKeyRequest, opts .
 
 func (c *nodeClient) Tunnel(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[TunnelRequest, TunnelResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[10], Node_Tunnel_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[9], Node_Tunnel_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -543,9 +497,9 @@ func (c *nodeClient) Tunnel(ctx context.Context, opts ...grpc.CallOption) (grpc.
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Node_TunnelClient = grpc.BidiStreamingClient[TunnelRequest, TunnelResponse]
 
-func (c *nodeClient) AppendKeys(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[AppendRequest, AppendResponse], error) {
+func (c *nodeClient) AppendKafka(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[AppendRequest, AppendResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[11], Node_AppendKeys_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[10], Node_AppendKafka_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -554,65 +508,27 @@ func (c *nodeClient) AppendKeys(ctx context.Context, opts ...grpc.CallOption) (g
 }
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
-type Node_AppendKeysClient = grpc.BidiStreamingClient[AppendRequest, AppendResponse]
+type Node_AppendKafkaClient = grpc.BidiStreamingClient[AppendRequest, AppendResponse]
 
-func (c *nodeClient) Fetch(ctx context.Context, in *FetchRequest, opts ...grpc.CallOption) (*FetchResponse, error) {
+func (c *nodeClient) FetchKeys(ctx context.Context, in *FetchKeyRequest, opts ...grpc.CallOption) (*FetchKeyResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(FetchResponse)
-	err := c.cc.Invoke(ctx, Node_Fetch_FullMethodName, in, out, cOpts...)
+	out := new(FetchKeyResponse)
+	err := c.cc.Invoke(ctx, Node_FetchKeys_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
 	return out, nil
 }
 
-func (c *nodeClient) FetchStream(ctx context.Context, in *FetchRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[FetchResponse], error) {
+func (c *nodeClient) FetchKeyRange(ctx context.Context, in *FetchKeyRequest, opts ...grpc.CallOption) (*FetchKeyResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[12], Node_FetchStream_FullMethodName, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	x := &grpc.GenericClientStream[FetchRequest, FetchResponse]{ClientStream: stream}
-	if err := x.ClientStream.SendMsg(in); err != nil {
-		return nil, err
-	}
-	if err := x.ClientStream.CloseSend(); err != nil {
-		return nil, err
-	}
-	return x, nil
-}
-
-// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
-type Node_FetchStreamClient = grpc.ServerStreamingClient[FetchResponse]
-
-func (c *nodeClient) Offsets(ctx context.Context, in *OffsetsRequest, opts ...grpc.CallOption) (*OffsetsResponse, error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(OffsetsResponse)
-	err := c.cc.Invoke(ctx, Node_Offsets_FullMethodName, in, out, cOpts...)
+	out := new(FetchKeyResponse)
+	err := c.cc.Invoke(ctx, Node_FetchKeyRange_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
 	return out, nil
 }
-
-func (c *nodeClient) FetchBackup(ctx context.Context, in *FetchBackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[FetchBackupResponse], error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Node_ServiceDesc.Streams[13], Node_FetchBackup_FullMethodName, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	x := &grpc.GenericClientStream[FetchBackupRequest, FetchBackupResponse]{ClientStream: stream}
-	if err := x.ClientStream.SendMsg(in); err != nil {
-		return nil, err
-	}
-	if err := x.ClientStream.CloseSend(); err != nil {
-		return nil, err
-	}
-	return x, nil
-}
-
-// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
-type Node_FetchBackupClient = grpc.ServerStreamingClient[FetchBackupResponse]
 
 // NodeServer is the server API for Node service.
 // All implementations must embed UnimplementedNodeServer
@@ -624,14 +540,8 @@ type NodeServer interface {
 	// acknowledgement then have an unknown outcome unless the reason says
 	// otherwise, and may be sent again with the same sequence.
 	Append(grpc.BidiStreamingServer[AppendRequest, AppendResponse]) error
-	// AppendKafka is Append for the batches of Kafka's clients. Each is one group, of up to 16 MiB, and gRPC
-	// limits the size of messages for each method.
-	AppendKafka(grpc.BidiStreamingServer[AppendRequest, AppendResponse]) error
-	// FetchKey is log.v1.Keys.Get or Read on a node that has reached a position.
+	// FetchKey is a read of log.v1.Keys on a node that has reached a position.
 	FetchKey(context.Context, *FetchKeyRequest) (*FetchKeyResponse, error)
-	// FetchKeys and FetchKeyRange are FetchKey for log.v1.Keys.GetMany and ReadRange.
-	FetchKeys(context.Context, *FetchKeyRequest) (*FetchKeyResponse, error)
-	FetchKeyRange(context.Context, *FetchKeyRequest) (*FetchKeyResponse, error)
 	// GatherKeys is several independent calls of FetchKey for one principal. Each read gets one result, as soon as it ends.
 	GatherKeys(*GatherKeysRequest, grpc.ServerStreamingServer[GatherKeysResponse]) error
 	// FetchTopic reads batches once, waiting a bounded time for the requested position.
@@ -703,13 +613,11 @@ type NodeServer interface {
 	// this node. The caller makes its own TLS handshake inside. The tunnel ends as soon as
 	// either side closes.
 	Tunnel(grpc.BidiStreamingServer[TunnelRequest, TunnelResponse]) error
-	// Only the programs of protocol 5 call these. AppendKeys is Append, and FetchBackup is FetchBackupPages with one
-	// page. The others are FetchTopic, FetchTopicStream and TopicOffsets for the topic "default".
-	AppendKeys(grpc.BidiStreamingServer[AppendRequest, AppendResponse]) error
-	Fetch(context.Context, *FetchRequest) (*FetchResponse, error)
-	FetchStream(*FetchRequest, grpc.ServerStreamingServer[FetchResponse]) error
-	Offsets(context.Context, *OffsetsRequest) (*OffsetsResponse, error)
-	FetchBackup(*FetchBackupRequest, grpc.ServerStreamingServer[FetchBackupResponse]) error
+	// These are other names of Append and FetchKey. Protocol 6 needs them for Kafka's batches, for KEY_READ_MANY and for
+	// KEY_READ_RANGE, so proxies still call them. From protocol 7 on, nodes also serve all that under the plain names.
+	AppendKafka(grpc.BidiStreamingServer[AppendRequest, AppendResponse]) error
+	FetchKeys(context.Context, *FetchKeyRequest) (*FetchKeyResponse, error)
+	FetchKeyRange(context.Context, *FetchKeyRequest) (*FetchKeyResponse, error)
 	mustEmbedUnimplementedNodeServer()
 }
 
@@ -723,17 +631,8 @@ type UnimplementedNodeServer struct{}
 func (UnimplementedNodeServer) Append(grpc.BidiStreamingServer[AppendRequest, AppendResponse]) error {
 	return status.Error(codes.Unimplemented, "method Append not implemented")
 }
-func (UnimplementedNodeServer) AppendKafka(grpc.BidiStreamingServer[AppendRequest, AppendResponse]) error {
-	return status.Error(codes.Unimplemented, "method AppendKafka not implemented")
-}
 func (UnimplementedNodeServer) FetchKey(context.Context, *FetchKeyRequest) (*FetchKeyResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method FetchKey not implemented")
-}
-func (UnimplementedNodeServer) FetchKeys(context.Context, *FetchKeyRequest) (*FetchKeyResponse, error) {
-	return nil, status.Error(codes.Unimplemented, "method FetchKeys not implemented")
-}
-func (UnimplementedNodeServer) FetchKeyRange(context.Context, *FetchKeyRequest) (*FetchKeyResponse, error) {
-	return nil, status.Error(codes.Unimplemented, "method FetchKeyRange not implemented")
 }
 func (UnimplementedNodeServer) GatherKeys(*GatherKeysRequest, grpc.ServerStreamingServer[GatherKeysResponse]) error {
 	return status.Error(codes.Unimplemented, "method GatherKeys not implemented")
@@ -810,20 +709,14 @@ func (UnimplementedNodeServer) RemoveKey(context.Context, *RemoveKeyRequest) (*K
 func (UnimplementedNodeServer) Tunnel(grpc.BidiStreamingServer[TunnelRequest, TunnelResponse]) error {
 	return status.Error(codes.Unimplemented, "method Tunnel not implemented")
 }
-func (UnimplementedNodeServer) AppendKeys(grpc.BidiStreamingServer[AppendRequest, AppendResponse]) error {
-	return status.Error(codes.Unimplemented, "method AppendKeys not implemented")
+func (UnimplementedNodeServer) AppendKafka(grpc.BidiStreamingServer[AppendRequest, AppendResponse]) error {
+	return status.Error(codes.Unimplemented, "method AppendKafka not implemented")
 }
-func (UnimplementedNodeServer) Fetch(context.Context, *FetchRequest) (*FetchResponse, error) {
-	return nil, status.Error(codes.Unimplemented, "method Fetch not implemented")
+func (UnimplementedNodeServer) FetchKeys(context.Context, *FetchKeyRequest) (*FetchKeyResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method FetchKeys not implemented")
 }
-func (UnimplementedNodeServer) FetchStream(*FetchRequest, grpc.ServerStreamingServer[FetchResponse]) error {
-	return status.Error(codes.Unimplemented, "method FetchStream not implemented")
-}
-func (UnimplementedNodeServer) Offsets(context.Context, *OffsetsRequest) (*OffsetsResponse, error) {
-	return nil, status.Error(codes.Unimplemented, "method Offsets not implemented")
-}
-func (UnimplementedNodeServer) FetchBackup(*FetchBackupRequest, grpc.ServerStreamingServer[FetchBackupResponse]) error {
-	return status.Error(codes.Unimplemented, "method FetchBackup not implemented")
+func (UnimplementedNodeServer) FetchKeyRange(context.Context, *FetchKeyRequest) (*FetchKeyResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method FetchKeyRange not implemented")
 }
 func (UnimplementedNodeServer) mustEmbedUnimplementedNodeServer() {}
 func (UnimplementedNodeServer) testEmbeddedByValue()              {}
@@ -853,13 +746,6 @@ func _Node_Append_Handler(srv interface{}, stream grpc.ServerStream) error {
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Node_AppendServer = grpc.BidiStreamingServer[AppendRequest, AppendResponse]
 
-func _Node_AppendKafka_Handler(srv interface{}, stream grpc.ServerStream) error {
-	return srv.(NodeServer).AppendKafka(&grpc.GenericServerStream[AppendRequest, AppendResponse]{ServerStream: stream})
-}
-
-// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
-type Node_AppendKafkaServer = grpc.BidiStreamingServer[AppendRequest, AppendResponse]
-
 func _Node_FetchKey_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(FetchKeyRequest)
 	if err := dec(in); err != nil {
@@ -874,42 +760,6 @@ func _Node_FetchKey_Handler(srv interface{}, ctx context.Context, dec func(inter
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(NodeServer).FetchKey(ctx, req.(*FetchKeyRequest))
-	}
-	return interceptor(ctx, in, info, handler)
-}
-
-func _Node_FetchKeys_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(FetchKeyRequest)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(NodeServer).FetchKeys(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: Node_FetchKeys_FullMethodName,
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(NodeServer).FetchKeys(ctx, req.(*FetchKeyRequest))
-	}
-	return interceptor(ctx, in, info, handler)
-}
-
-func _Node_FetchKeyRange_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(FetchKeyRequest)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(NodeServer).FetchKeyRange(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: Node_FetchKeyRange_FullMethodName,
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(NodeServer).FetchKeyRange(ctx, req.(*FetchKeyRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1293,70 +1143,48 @@ func _Node_Tunnel_Handler(srv interface{}, stream grpc.ServerStream) error {
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Node_TunnelServer = grpc.BidiStreamingServer[TunnelRequest, TunnelResponse]
 
-func _Node_AppendKeys_Handler(srv interface{}, stream grpc.ServerStream) error {
-	return srv.(NodeServer).AppendKeys(&grpc.GenericServerStream[AppendRequest, AppendResponse]{ServerStream: stream})
+func _Node_AppendKafka_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(NodeServer).AppendKafka(&grpc.GenericServerStream[AppendRequest, AppendResponse]{ServerStream: stream})
 }
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
-type Node_AppendKeysServer = grpc.BidiStreamingServer[AppendRequest, AppendResponse]
+type Node_AppendKafkaServer = grpc.BidiStreamingServer[AppendRequest, AppendResponse]
 
-func _Node_Fetch_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(FetchRequest)
+func _Node_FetchKeys_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(FetchKeyRequest)
 	if err := dec(in); err != nil {
 		return nil, err
 	}
 	if interceptor == nil {
-		return srv.(NodeServer).Fetch(ctx, in)
+		return srv.(NodeServer).FetchKeys(ctx, in)
 	}
 	info := &grpc.UnaryServerInfo{
 		Server:     srv,
-		FullMethod: Node_Fetch_FullMethodName,
+		FullMethod: Node_FetchKeys_FullMethodName,
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(NodeServer).Fetch(ctx, req.(*FetchRequest))
+		return srv.(NodeServer).FetchKeys(ctx, req.(*FetchKeyRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
 
-func _Node_FetchStream_Handler(srv interface{}, stream grpc.ServerStream) error {
-	m := new(FetchRequest)
-	if err := stream.RecvMsg(m); err != nil {
-		return err
-	}
-	return srv.(NodeServer).FetchStream(m, &grpc.GenericServerStream[FetchRequest, FetchResponse]{ServerStream: stream})
-}
-
-// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
-type Node_FetchStreamServer = grpc.ServerStreamingServer[FetchResponse]
-
-func _Node_Offsets_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(OffsetsRequest)
+func _Node_FetchKeyRange_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(FetchKeyRequest)
 	if err := dec(in); err != nil {
 		return nil, err
 	}
 	if interceptor == nil {
-		return srv.(NodeServer).Offsets(ctx, in)
+		return srv.(NodeServer).FetchKeyRange(ctx, in)
 	}
 	info := &grpc.UnaryServerInfo{
 		Server:     srv,
-		FullMethod: Node_Offsets_FullMethodName,
+		FullMethod: Node_FetchKeyRange_FullMethodName,
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(NodeServer).Offsets(ctx, req.(*OffsetsRequest))
+		return srv.(NodeServer).FetchKeyRange(ctx, req.(*FetchKeyRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
-
-func _Node_FetchBackup_Handler(srv interface{}, stream grpc.ServerStream) error {
-	m := new(FetchBackupRequest)
-	if err := stream.RecvMsg(m); err != nil {
-		return err
-	}
-	return srv.(NodeServer).FetchBackup(m, &grpc.GenericServerStream[FetchBackupRequest, FetchBackupResponse]{ServerStream: stream})
-}
-
-// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
-type Node_FetchBackupServer = grpc.ServerStreamingServer[FetchBackupResponse]
 
 // Node_ServiceDesc is the grpc.ServiceDesc for Node service.
 // It's only intended for direct use with grpc.RegisterService,
@@ -1368,14 +1196,6 @@ var Node_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "FetchKey",
 			Handler:    _Node_FetchKey_Handler,
-		},
-		{
-			MethodName: "FetchKeys",
-			Handler:    _Node_FetchKeys_Handler,
-		},
-		{
-			MethodName: "FetchKeyRange",
-			Handler:    _Node_FetchKeyRange_Handler,
 		},
 		{
 			MethodName: "FetchTopic",
@@ -1442,24 +1262,18 @@ var Node_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _Node_RemoveKey_Handler,
 		},
 		{
-			MethodName: "Fetch",
-			Handler:    _Node_Fetch_Handler,
+			MethodName: "FetchKeys",
+			Handler:    _Node_FetchKeys_Handler,
 		},
 		{
-			MethodName: "Offsets",
-			Handler:    _Node_Offsets_Handler,
+			MethodName: "FetchKeyRange",
+			Handler:    _Node_FetchKeyRange_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{
 		{
 			StreamName:    "Append",
 			Handler:       _Node_Append_Handler,
-			ServerStreams: true,
-			ClientStreams: true,
-		},
-		{
-			StreamName:    "AppendKafka",
-			Handler:       _Node_AppendKafka_Handler,
 			ServerStreams: true,
 			ClientStreams: true,
 		},
@@ -1511,20 +1325,10 @@ var Node_ServiceDesc = grpc.ServiceDesc{
 			ClientStreams: true,
 		},
 		{
-			StreamName:    "AppendKeys",
-			Handler:       _Node_AppendKeys_Handler,
+			StreamName:    "AppendKafka",
+			Handler:       _Node_AppendKafka_Handler,
 			ServerStreams: true,
 			ClientStreams: true,
-		},
-		{
-			StreamName:    "FetchStream",
-			Handler:       _Node_FetchStream_Handler,
-			ServerStreams: true,
-		},
-		{
-			StreamName:    "FetchBackup",
-			Handler:       _Node_FetchBackup_Handler,
-			ServerStreams: true,
 		},
 	},
 	Metadata: "node/v1/node.proto",

@@ -202,7 +202,7 @@ func (*ScheduleRequest_DelayMs) isScheduleRequest_Due() {}
 // AddJobsRequest has the size limit of a ScheduleRequest.
 type AddJobsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// 1 to 64. In format 6, a proxy takes up to 1,024 that have no conditions, deletions or done.
+	// 1 to 64. A proxy takes up to 1,024 that have no conditions, deletions or done.
 	Jobs []*NewJob `protobuf:"bytes,1,rep,name=jobs,proto3" json:"jobs,omitempty"`
 	// As in ProduceBatchRequest. If a job has a request id, the call can have neither this nor the
 	// metadata `logd-request-id`.
@@ -624,7 +624,7 @@ type RetryRequest struct {
 	Receipts []string `protobuf:"bytes,3,rep,name=receipts,proto3" json:"receipts,omitempty"`
 	// The time until the next attempt, at most 366 days. Unset: the queue's backoff.
 	DelayMs *uint64 `protobuf:"varint,4,opt,name=delay_ms,json=delayMs,proto3,oneof" json:"delay_ms,omitempty"`
-	// Only nodes of v0.5.0 read it, whose queues have no backoff by default.
+	// It has no effect. Set delay_ms, or the queue's backoff.
 	DefaultDelayMs uint64 `protobuf:"varint,5,opt,name=default_delay_ms,json=defaultDelayMs,proto3" json:"default_delay_ms,omitempty"`
 	// The job keeps the first 128 bytes as its last error, and a dead letter the first 1,024.
 	Reason string `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`

@@ -632,7 +632,7 @@ type ConsumeResponse struct {
 	// Only after with_holes, in place of a record: compaction has removed the records up to this
 	// offset, where the stream continues.
 	HoleEnd uint64 `protobuf:"varint,6,opt,name=hole_end,json=holeEnd,proto3" json:"hole_end,omitempty"`
-	// Only from Consume with a cursor on one partition, for programs of v0.5.0. Always true there.
+	// Only from Consume with a cursor on one partition, without max_records. Always true there.
 	BatchTokens bool `protobuf:"varint,7,opt,name=batch_tokens,json=batchTokens,proto3" json:"batch_tokens,omitempty"`
 	// The record's partition. It is set if the request has the bare name of a topic with several.
 	Partition *uint32 `protobuf:"varint,8,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
@@ -641,7 +641,7 @@ type ConsumeResponse struct {
 	Records []*Record `protobuf:"bytes,9,rep,name=records,proto3" json:"records,omitempty"`
 	// Only in a stream with records and a cursor, in place of done: the token of each record.
 	DoneTokens []string `protobuf:"bytes,10,rep,name=done_tokens,json=doneTokens,proto3" json:"done_tokens,omitempty"`
-	// Only from Consume with a cursor on several partitions, for programs of v0.5.0: the offset after the record.
+	// Only from Consume with a cursor on several partitions, without max_records: the offset after the record.
 	BatchEnd uint64 `protobuf:"varint,11,opt,name=batch_end,json=batchEnd,proto3" json:"batch_end,omitempty"`
 	// Without a cursor, in every response after all_partitions, and of a plain stream once its topic
 	// has several partitions: another stream continues here with TopicRange.bookmark. After

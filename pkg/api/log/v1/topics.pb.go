@@ -2300,9 +2300,9 @@ type EraseRequest struct {
 	Ranges []*OffsetRange `protobuf:"bytes,2,rep,name=ranges,proto3" json:"ranges,omitempty"`
 	// If not 0, the topic must have this id. That makes the call idempotent.
 	TopicId uint64 `protobuf:"varint,3,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
-	// Only the programs of v0.5.0 set it, to append the tombstone of a key. Use keys.
+	// A request with it is refused. Use keys.
 	DeleteKey []byte `protobuf:"bytes,4,opt,name=delete_key,json=deleteKey,proto3" json:"delete_key,omitempty"`
-	// Only the programs of v0.5.0 set it, to end their own search. Use keys or all.
+	// A request with it is refused. Use keys or all.
 	SearchedTopic string `protobuf:"bytes,5,opt,name=searched_topic,json=searchedTopic,proto3" json:"searched_topic,omitempty"`
 	// Erase all records with these keys, and delete them in a topic with keys. This also needs the permission `consume.read`.
 	// One search finds them all. At most 10,000 keys, and at most 100,000 divided by the number of partitions.
@@ -2461,9 +2461,9 @@ type EraseResponse struct {
 	ErasureId uint64 `protobuf:"varint,1,opt,name=erasure_id,json=erasureId,proto3" json:"erasure_id,omitempty"`
 	// The uuid of the cluster in which that id is valid.
 	ClusterId string `protobuf:"bytes,2,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	// With delete_key, this is the only field.
+	// Never set. See ErasedRecords.tombstones.
 	TombstoneOffset uint64 `protobuf:"varint,3,opt,name=tombstone_offset,json=tombstoneOffset,proto3" json:"tombstone_offset,omitempty"`
-	// Only v0.5.0 sets it, which leaves dead letters alone.
+	// Never set: an erasure covers the dead letters.
 	HasDeadLetters bool `protobuf:"varint,4,opt,name=has_dead_letters,json=hasDeadLetters,proto3" json:"has_dead_letters,omitempty"`
 	// Each partition with erased records or the keys' tombstones, and those of dead letters. The request's topic is always among them.
 	Topics []*ErasedRecords `protobuf:"bytes,5,rep,name=topics,proto3" json:"topics,omitempty"`
@@ -2645,7 +2645,7 @@ func (x *ErasedRecords) GetKeepsKeys() bool {
 type GetErasureRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	ErasureId uint64                 `protobuf:"varint,1,opt,name=erasure_id,json=erasureId,proto3" json:"erasure_id,omitempty"`
-	// Only the programs of v0.5.0 set it, to learn where they have to search. Use preview.
+	// A request with it is refused. Use preview.
 	Topic string `protobuf:"bytes,2,opt,name=topic,proto3" json:"topic,omitempty"`
 	// In place of erasure_id: search as Erase would, with its permissions, and change nothing.
 	Preview       *EraseRequest `protobuf:"bytes,3,opt,name=preview,proto3" json:"preview,omitempty"`
@@ -2710,7 +2710,7 @@ type GetErasureResponse struct {
 	Done bool `protobuf:"varint,1,opt,name=done,proto3" json:"done,omitempty"`
 	// The members that have not confirmed that, by id.
 	Pending []*PendingMember `protobuf:"bytes,2,rep,name=pending,proto3" json:"pending,omitempty"`
-	// With topic, this is the only field.
+	// Never set.
 	DeadLetters *DeadLetters `protobuf:"bytes,3,opt,name=dead_letters,json=deadLetters,proto3" json:"dead_letters,omitempty"`
 	// With preview, this is the only field. It has no erasure_id.
 	Preview       *EraseResponse `protobuf:"bytes,4,opt,name=preview,proto3" json:"preview,omitempty"`
@@ -2776,20 +2776,15 @@ func (x *GetErasureResponse) GetPreview() *EraseResponse {
 	return nil
 }
 
-// DeadLetters describes <topic>.dead, <topic>.dead.dead and so on, even if the caller has no
-// permission on them.
+// DeadLetters is in no response.
 type DeadLetters struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// Those that have records.
-	Topics []string `protobuf:"bytes,1,rep,name=topics,proto3" json:"topics,omitempty"`
-	// One of them has ever had a record, so a redrive may have appended copies.
-	HadRecords bool `protobuf:"varint,2,opt,name=had_records,json=hadRecords,proto3" json:"had_records,omitempty"`
-	// The letters of <topic>.dead below this offset may stem from an earlier topic of the same name.
-	FirstOwnLetter uint64 `protobuf:"varint,3,opt,name=first_own_letter,json=firstOwnLetter,proto3" json:"first_own_letter,omitempty"`
-	// No record of the topic from this offset on has a letter below first_own_letter.
-	CompleteFrom  uint64 `protobuf:"varint,4,opt,name=complete_from,json=completeFrom,proto3" json:"complete_from,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Topics         []string               `protobuf:"bytes,1,rep,name=topics,proto3" json:"topics,omitempty"`
+	HadRecords     bool                   `protobuf:"varint,2,opt,name=had_records,json=hadRecords,proto3" json:"had_records,omitempty"`
+	FirstOwnLetter uint64                 `protobuf:"varint,3,opt,name=first_own_letter,json=firstOwnLetter,proto3" json:"first_own_letter,omitempty"`
+	CompleteFrom   uint64                 `protobuf:"varint,4,opt,name=complete_from,json=completeFrom,proto3" json:"complete_from,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *DeadLetters) Reset() {
