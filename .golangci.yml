@@ -91,7 +91,6 @@ linters:
             - "!**/internal/wire/node/**"
             - "!**/internal/node/server/**"
             - "!**/internal/base/rpc/rpcserver/**" # it implements the protocol
-            - "!**/internal/base/rpc/rpcerr/**" # it gives a reason to the errors that have only a code
             # A proxy may receive a transport's status, which has no reason.
             - "!**/pkg/proxy/**"
             - "!**/internal/proxy/**"

@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/logd-io/logd/internal/wire/joberr"
+	"github.com/logd-io/logd/internal/wire/jobbatch"
 	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/internal/wire/recorderr"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -105,14 +105,14 @@ func (t *Topic) add(ctx context.Context, done string, jobs []NewJob) ([]Added, e
 // [Client.Schedule], and must be empty if a job has a request id.
 func (c *Client) AddJobs(ctx context.Context, requestID, done string, jobs ...*logv1.NewJob) (added []Added, err error) {
 	req := &logv1.AddJobsRequest{Jobs: jobs, Done: done}
-	var attempts joberr.Attempts
+	var attempts jobbatch.Attempts
 	attempt := func(ctx context.Context, opt grpc.CallOption) (*logv1.AddJobsResponse, error) {
 		res, err := c.jobs.Add(ctx, req, opt)
 		return res, attempts.Note(len(jobs), res, err, apierr.CanRetryIdempotent)
 	}
 	switch hasIDs := slices.ContainsFunc(jobs, func(j *logv1.NewJob) bool { return j.GetRequestId() != "" }); {
 	case hasIDs && requestID != "":
-		return nil, joberr.ErrTwoKindsOfID
+		return nil, jobbatch.ErrTwoKindsOfID
 	case hasIDs:
 		req.Jobs = withRequestIDs(jobs)
 		_, err = retryProduce(ctx, attempt, nil)
@@ -128,7 +128,7 @@ func (c *Client) AddJobs(ctx context.Context, requestID, done string, jobs ...*l
 	for i, r := range attempts.Results {
 		isCallersID := requestID != "" || jobs[i].GetRequestId() != ""
 		added = append(added, Added{
-			Offset: r.GetOffset(), Partition: r.Partition, Duplicate: r.GetDuplicate() && isCallersID, Err: joberr.Err(r.GetError()),
+			Offset: r.GetOffset(), Partition: r.Partition, Duplicate: r.GetDuplicate() && isCallersID, Err: jobbatch.Err(r.GetError()),
 		})
 		firstErr = cmp.Or(firstErr, added[i].Err)
 	}

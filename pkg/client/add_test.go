@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/logd-io/logd/internal/wire/joberr"
+	"github.com/logd-io/logd/internal/wire/jobbatch"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 	"github.com/logd-io/logd/pkg/client"
@@ -22,7 +22,7 @@ func TestAddedJobsAreRetriedUnderTheSameIDs(t *testing.T) {
 			s.ended <- err
 		}()
 		response := func(err error) *logv1.AddJobsResponse {
-			return &logv1.AddJobsResponse{Results: []*logv1.AddJobResult{{Offset: 4, Duplicate: true}, {Offset: 5, Duplicate: true}, {Error: joberr.Message(err)}}}
+			return &logv1.AddJobsResponse{Results: []*logv1.AddJobResult{{Offset: 4, Duplicate: true}, {Offset: 5, Duplicate: true}, {Error: jobbatch.ErrorMessage(err)}}}
 		}
 		jobs := s.respond(errUnavailable).(*logv1.AddJobsRequest).Jobs
 		id := jobs[1].RequestId

@@ -11,9 +11,9 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/logd-io/logd/internal/base/wait"
+	"github.com/logd-io/logd/internal/wire/authtoken"
 	"github.com/logd-io/logd/internal/wire/placement"
 	"github.com/logd-io/logd/internal/wire/record"
-	"github.com/logd-io/logd/internal/wire/tokenerr"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 )
@@ -83,7 +83,7 @@ func (t *Topic) openWriter(ctx context.Context) (recordWriter, error) {
 	}
 	w := &batchWriter{
 		topic: logTopic[0], stream: stream, cancel: cancel, wake: make(chan struct{}, 1), taken: make(chan struct{}, 1),
-		expires: len(header.Get(tokenerr.MetadataExpires)) > 0,
+		expires: len(header.Get(authtoken.MetadataExpires)) > 0,
 	}
 	if t.named {
 		w.topic = t.name

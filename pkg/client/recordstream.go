@@ -9,8 +9,8 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/emptypb"
 
+	"github.com/logd-io/logd/internal/wire/authtoken"
 	"github.com/logd-io/logd/internal/wire/batched"
-	"github.com/logd-io/logd/internal/wire/tokenerr"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 
@@ -25,14 +25,14 @@ type recordStream struct {
 // canExpire waits for the header, and reports whether it announces that the stream's token expires.
 func (s recordStream) canExpire() bool {
 	header, _ := s.Header() // receive returns the error
-	return len(header.Get(tokenerr.MetadataExpires)) > 0
+	return len(header.Get(authtoken.MetadataExpires)) > 0
 }
 
 // receive waits for the next response. What the last one has lent is no longer valid.
 func (s recordStream) receive(res proto.Message) error {
 	s.decoder.Release()
 	err := s.RecvMsg(res)
-	*s.hasExpired = err != nil && tokenerr.IsExpired(err)
+	*s.hasExpired = err != nil && authtoken.IsExpired(err)
 	if errors.Is(err, io.EOF) {
 		return io.ErrUnexpectedEOF // a reader stops before the normal end of its stream
 	}

@@ -9,7 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/logd-io/logd/internal/wire/tokenerr"
+	"github.com/logd-io/logd/internal/wire/authtoken"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 
@@ -106,7 +106,7 @@ func (w *renewingWriter) receive() (*acknowledgement, error) {
 			w.forget(ack.count)
 			return ack, nil
 		}
-		if !tokenerr.IsExpired(err) {
+		if !authtoken.IsExpired(err) {
 			return nil, err
 		}
 		if err := w.renew(); err != nil {

@@ -7,7 +7,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/logd-io/logd/internal/base/syntax"
-	"github.com/logd-io/logd/internal/wire/tokensize"
+	"github.com/logd-io/logd/internal/wire/authtoken"
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
@@ -33,7 +33,7 @@ func (b bearer) GetRequestMetadata(context.Context, ...string) (map[string]strin
 	if !syntax.IsVisible(string(b)) { // the server would reset the call without a reason
 		return nil, apierr.Unauthenticated{Why: "the token must be one word of printable ASCII characters"}
 	}
-	if err := tokensize.Check(len(b)); err != nil { // gRPC would only speak of the size of its headers
+	if err := authtoken.CheckSize(len(b)); err != nil { // gRPC would only speak of the size of its headers
 		return nil, err
 	}
 	return map[string]string{"authorization": "Bearer " + string(b)}, nil

@@ -12,7 +12,7 @@ import (
 
 	"github.com/logd-io/logd/internal/base/observe/events"
 	"github.com/logd-io/logd/internal/base/wait"
-	"github.com/logd-io/logd/internal/wire/proxyerr"
+	"github.com/logd-io/logd/internal/proxy/calls/relay"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
 
@@ -172,7 +172,7 @@ func (e *drainer) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerI
 	defer stop()
 	err := handler(srv, contextStream{ss, ctx})
 	if err != nil && errors.Is(context.Cause(ctx), errDraining) {
-		return proxyerr.ErrStopping
+		return relay.ErrStopping
 	}
 	return err
 }

@@ -9,7 +9,7 @@ import (
 
 	"github.com/logd-io/logd/internal/base/rpc/rpcserver"
 	"github.com/logd-io/logd/internal/proxy/auth/caller"
-	"github.com/logd-io/logd/internal/wire/tokenerr"
+	"github.com/logd-io/logd/internal/wire/authtoken"
 )
 
 // streamUntilExpired ends a stream whose token expires, so that its client can continue on a new one (J5). The HTTP API
@@ -20,7 +20,7 @@ func streamUntilExpired(srv any, ss grpc.ServerStream, info *grpc.StreamServerIn
 		return handler(srv, ss)
 	}
 	if expires := caller.Expires(ctx); !expires.IsZero() {
-		if err := ss.SetHeader(metadata.Pairs(tokenerr.MetadataExpires, expires.UTC().Format(time.RFC3339))); err != nil {
+		if err := ss.SetHeader(metadata.Pairs(authtoken.MetadataExpires, expires.UTC().Format(time.RFC3339))); err != nil {
 			return err
 		}
 	}
@@ -38,7 +38,7 @@ func streamUntilExpired(srv any, ss grpc.ServerStream, info *grpc.StreamServerIn
 	defer stop()
 	err := handler(srv, ss)
 	if err != nil && isInterrupted.Load() {
-		return tokenerr.ErrExpired
+		return authtoken.ErrExpired
 	}
 	return err
 }
@@ -52,7 +52,7 @@ func (s expiringStream) RecvMsg(m any) error {
 		return err
 	}
 	if caller.HasExpired(s.Context()) {
-		return tokenerr.ErrExpired
+		return authtoken.ErrExpired
 	}
 	return nil
 }

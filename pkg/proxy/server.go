@@ -23,7 +23,7 @@ import (
 	"github.com/logd-io/logd/internal/base/rpc/services"
 	"github.com/logd-io/logd/internal/base/wait"
 	"github.com/logd-io/logd/internal/proxy/calls/relay"
-	"github.com/logd-io/logd/internal/wire/tokensize"
+	"github.com/logd-io/logd/internal/wire/authtoken"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/tlsconf"
 )
@@ -143,7 +143,7 @@ func (p *Proxy) newServer(tls *tlsconf.Source, m *metrics, pass *passthrough) *r
 	}
 	headerBytes := maxHeaderBytes
 	if len(p.cfg.Listener.JWT) > 0 {
-		headerBytes = tokensize.WithHeaders
+		headerBytes = authtoken.SizeWithHeaders
 	}
 	detector := p.newProtocolDetector(tls)
 	table := services.New(p.serviceConfig(m))

@@ -1,5 +1,5 @@
-// Package jobbatch parses a Jobs.Add with more jobs than a batch has parts. A proxy accepts such a call, so that an import
-// need not wait for a commit after every 64 jobs.
+// Package jobbatch has what clients, proxies and nodes share about Jobs.Add: the parser of a large call, the error of each job, and
+// the outcome of several attempts.
 package jobbatch
 
 import (
@@ -14,7 +14,8 @@ import (
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
-// MaxJobs is the most jobs in one call to a proxy.
+// MaxJobs is the most jobs in one call to a proxy. It exceeds the parts of a batch, so that an import need not wait for a commit
+// after every 64 jobs.
 const MaxJobs = 1024
 
 // fieldJobs is the number of log.v1.AddJobsRequest.jobs.

@@ -11,7 +11,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/logd-io/logd/internal/base/rpc/buffers"
-	"github.com/logd-io/logd/internal/base/rpc/rpcerr"
 )
 
 // prefixBytes is the size of what precedes each message in a stream:
@@ -57,7 +56,7 @@ func (st *stream) missing() (int, error) {
 	limit := st.maxMessageBytes
 	// Refuse by the prefix, before the client gets window and memory for the message.
 	if uint64(size) > uint64(limit) {
-		return 0, rpcerr.TooLarge("the message", int64(size), limit)
+		return 0, TooLarge("the message", int64(size), limit)
 	}
 	return prefixBytes + int(size) - len(have), nil
 }
@@ -208,7 +207,7 @@ func (st *stream) decompress(compressed mem.BufferSlice, format byte) (mem.Buffe
 	case err != nil:
 		err = status.Errorf(codes.Internal, "a message cannot be decompressed: %v", err)
 	case data.Len() > limit:
-		err = rpcerr.TooLarge("the decompressed message", rpcerr.UnknownSize, limit)
+		err = TooLarge("the decompressed message", UnknownSize, limit)
 	default:
 		return data, nil
 	}

@@ -16,7 +16,6 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/logd-io/logd/internal/base/rpc/rpcerr"
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
@@ -66,9 +65,9 @@ func (st *stream) putTrailer(httpStatus int, s *status.Status) {
 		info, _ := apierr.From(s.Err())
 		// A call that a proxy passes through has the node's trailer, whose fields would appear twice.
 		st.trailer = slices.DeleteFunc(st.trailer, func(f hpack.HeaderField) bool {
-			return f.Name == rpcerr.ReasonTrailer || f.Name == detailsHeader && len(p.GetDetails()) > 0
+			return f.Name == ReasonTrailer || f.Name == detailsHeader && len(p.GetDetails()) > 0
 		})
-		c.encode(field(rpcerr.ReasonTrailer, rpcerr.ReasonOf(info)))
+		c.encode(field(ReasonTrailer, ReasonOf(info)))
 		c.encode(fitError(p, min(c.maxHeaderBytes-ownFieldBytes-sizeOf(st.trailer), maxErrorBytes))...)
 	}
 	c.encode(st.trailer...)

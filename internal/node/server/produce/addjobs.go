@@ -10,7 +10,7 @@ import (
 
 	"github.com/logd-io/logd/internal/node/server/call"
 	"github.com/logd-io/logd/internal/replica"
-	"github.com/logd-io/logd/internal/wire/joberr"
+	"github.com/logd-io/logd/internal/wire/jobbatch"
 	"github.com/logd-io/logd/internal/wire/placement"
 	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/internal/wire/recorderr"
@@ -40,7 +40,7 @@ func (s *Service) AddJobs(ctx context.Context, req *call.Frame) (*call.Frame, er
 
 func (s *Service) jobResult(by call.Caller, topic string, p replica.PartResult) *logv1.AddJobResult {
 	if p.Err != nil {
-		return &logv1.AddJobResult{Error: joberr.Message(s.Errors.StatusFor(by, logv1.Jobs_Add_FullMethodName, p.Err))}
+		return &logv1.AddJobResult{Error: jobbatch.ErrorMessage(s.Errors.StatusFor(by, logv1.Jobs_Add_FullMethodName, p.Err))}
 	}
 	return &logv1.AddJobResult{
 		Offset: uint64(p.Offset), Partition: placement.FirstPartition(p.Locations), Duplicate: p.IsKnownByID(), TopicId: s.topicIDOf(topic, p),
@@ -87,7 +87,7 @@ func setRequestIDs(ctx context.Context, parts []record.Part, ids []string) error
 		return err
 	}
 	if len(metadata.ValueFromIncomingContext(ctx, record.MetadataRequestID)) > 0 {
-		return joberr.ErrTwoKindsOfID
+		return jobbatch.ErrTwoKindsOfID
 	}
 	for i, id := range ids {
 		if id == "" && callID != (record.Key{}) {

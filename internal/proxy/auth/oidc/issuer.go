@@ -14,7 +14,7 @@ import (
 
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/base/wait"
-	"github.com/logd-io/logd/internal/wire/tokenerr"
+	"github.com/logd-io/logd/internal/wire/authtoken"
 )
 
 const (
@@ -118,7 +118,7 @@ func (i *issuer) signerOf(token *jwt.JSONWebToken) (*key, error) {
 		return nil, refusal("the token is signed with the key %.100q, which the issuer %s does not publish: request a new token", id, i.Name)
 	}
 	// Only a fetch that began after the token arrived can prove it wrong. Kafka's clients never retry a refusal (J3).
-	return nil, tokenerr.NoKey(i.Name)
+	return nil, authtoken.NoKey(i.Name)
 }
 
 // findSigner returns those of keys that the token names, and the one that has signed it, or nil. A token without an id

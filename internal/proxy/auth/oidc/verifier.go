@@ -21,7 +21,7 @@ import (
 
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/proxy/auth/tokens"
-	"github.com/logd-io/logd/internal/wire/tokensize"
+	"github.com/logd-io/logd/internal/wire/authtoken"
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
@@ -107,10 +107,10 @@ func IsJWT(token string) bool {
 	return dots == 2 || dots == 4
 }
 
-// Verify returns the grant of a token. The error is an apierr.Unauthenticated, or tokenerr.NoKey if the token may be valid.
+// Verify returns the grant of a token. The error is an apierr.Unauthenticated, or authtoken.NoKey if the token may be valid.
 // For a key that it does not know, Verify may wait up to a second for the issuer.
 func (v *Verifier) Verify(token string) (*tokens.Grant, error) {
-	if err := tokensize.Check(len(token)); err != nil {
+	if err := authtoken.CheckSize(len(token)); err != nil {
 		return nil, err
 	}
 	sum := sha256.Sum256([]byte(token))

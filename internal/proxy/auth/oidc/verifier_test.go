@@ -22,7 +22,7 @@ import (
 	"github.com/logd-io/logd/config"
 	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/issuertest"
-	"github.com/logd-io/logd/internal/wire/tokensize"
+	"github.com/logd-io/logd/internal/wire/authtoken"
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
@@ -94,7 +94,7 @@ func TestOnlyAValidTokenOfTheIssuerIsAccepted(t *testing.T) {
 		{"has no claim iss", sso.Token(changes{"iss": nil, "ISS": issuerURL})},
 		{`request one for "logd-test"`, sso.Token(changes{"aud": "logd-test-2"})},
 		{`request one for "logd-test"`, sso.Token(changes{"aud": nil})},
-		{"exceeds the limit of 16000", sso.Token(changes{"groups": strings.Repeat("x", tokensize.Max)})},
+		{"exceeds the limit of 16000", sso.Token(changes{"groups": strings.Repeat("x", authtoken.MaxSize)})},
 		{"unsigned", encode(changes{"alg": "none"}) + "." + parts[1] + "."},
 		{"shared secret", issuertest.Sign(t, jose.SigningKey{Algorithm: jose.HS256, Key: []byte(sso.KeySet())}, nil, sso.Complete(nil))},
 		{"signature is wrong", parts[0] + "." + parts[1] + "."},

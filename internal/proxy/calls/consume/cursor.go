@@ -9,8 +9,8 @@ import (
 	"github.com/logd-io/logd/internal/base/net/netlimit"
 	"github.com/logd-io/logd/internal/base/rpc/buffers"
 	"github.com/logd-io/logd/internal/base/rpc/burst"
+	"github.com/logd-io/logd/internal/proxy/calls/relay"
 	"github.com/logd-io/logd/internal/wire/cursorstream"
-	"github.com/logd-io/logd/internal/wire/proxyerr"
 	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/internal/wire/recorderr"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -61,7 +61,7 @@ func (t *tail) serveCursor(ctx context.Context, cancel context.CancelCauseFunc, 
 func (t *tail) beginAtCursor(ctx context.Context, cancel context.CancelCauseFunc, key *hubKey) error {
 	own, principal := t.ownership, key.principal
 	if !own.relay.Go(func() { cancel(own.keep(ctx, principal)) }) {
-		return proxyerr.ErrStopping
+		return relay.ErrStopping
 	}
 	if err := own.await(ctx); err != nil {
 		return err

@@ -11,9 +11,9 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/logd-io/logd/internal/proxy/calls/relay"
 	"github.com/logd-io/logd/internal/proxy/protocols/forward/forwardtest"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
-	"github.com/logd-io/logd/internal/wire/proxyerr"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -192,8 +192,8 @@ func TestCursorStreamEndsWithTheRightError(t *testing.T) {
 		"a revoked permission":     {func(s *cursorStream) { s.grant(s.a, 0, 0).End(denied) }, denied},
 		"a deleted topic":          {func(s *cursorStream) { s.grant(s.a, 0, 0); s.DeleteTopic("t"); s.FillTopic("t", 1) }, apierr.TopicNotFound{}},
 		"an overloaded leader":     {func(s *cursorStream) { s.a.Next(&s.lastRequest).End(busy) }, busy},
-		"a drain":                  {func(s *cursorStream) { s.grant(s.a, 0, 0); s.p.Forwarder.Drain() }, proxyerr.ErrStopping},
-		"a drain before the grant": {func(s *cursorStream) { s.a.Next(&s.lastRequest); s.p.Forwarder.Drain() }, proxyerr.ErrStopping},
+		"a drain":                  {func(s *cursorStream) { s.grant(s.a, 0, 0); s.p.Forwarder.Drain() }, relay.ErrStopping},
+		"a drain before the grant": {func(s *cursorStream) { s.a.Next(&s.lastRequest); s.p.Forwarder.Drain() }, relay.ErrStopping},
 		"the client leaves":        {func(s *cursorStream) { s.grant(s.a, 0, 0); s.leave() }, status.Error(codes.Canceled, "")},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -13,7 +13,6 @@ import (
 	"github.com/logd-io/logd/internal/base/rpc/burst"
 	"github.com/logd-io/logd/internal/base/wait"
 	"github.com/logd-io/logd/internal/proxy/calls/relay"
-	"github.com/logd-io/logd/internal/wire/proxyerr"
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
@@ -75,7 +74,7 @@ func (h *hub) startFeed(t *tail) (*feed, error) {
 	if !h.fan.svc.relay.Go(func() { defer memory.Release(); g.run(ctx, offset, page, pace) }) {
 		memory.Release()
 		cancel()
-		return nil, proxyerr.ErrStopping
+		return nil, relay.ErrStopping
 	}
 	h.feeds = append(h.feeds, g)
 	return g, nil

@@ -12,7 +12,6 @@ import (
 
 	"github.com/logd-io/logd/internal/proxy/calls/relay"
 	"github.com/logd-io/logd/internal/proxy/routing/route"
-	"github.com/logd-io/logd/internal/wire/proxyerr"
 	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/pkg/apierr"
 )
@@ -119,7 +118,7 @@ func (r *reader) backOff(ctx context.Context) error {
 	case <-wake:
 	case <-r.table.Superseded():
 	case <-r.svc.relay.Ending().Done():
-		return proxyerr.ErrStopping
+		return relay.ErrStopping
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}

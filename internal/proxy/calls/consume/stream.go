@@ -13,7 +13,6 @@ import (
 	"github.com/logd-io/logd/internal/proxy/calls/relay"
 	"github.com/logd-io/logd/internal/proxy/calls/session"
 	"github.com/logd-io/logd/internal/wire/batched"
-	"github.com/logd-io/logd/internal/wire/proxyerr"
 	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/internal/wire/recorderr"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -118,7 +117,7 @@ func (svc *Service) stream(source topic, req request, clean record.CleanOffset, 
 func (t *tail) serve(ctx context.Context, svc *Service, key hubKey, req request) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	stop := context.AfterFunc(svc.relay.Draining(), func() { cancel(proxyerr.ErrStopping) })
+	stop := context.AfterFunc(svc.relay.Draining(), func() { cancel(relay.ErrStopping) })
 	defer stop()
 	if t.ownership != nil {
 		return t.serveCursor(ctx, cancel, svc, key)

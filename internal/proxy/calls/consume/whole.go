@@ -16,7 +16,6 @@ import (
 	"github.com/logd-io/logd/internal/proxy/routing/route"
 	"github.com/logd-io/logd/internal/wire/batched"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
-	"github.com/logd-io/logd/internal/wire/proxyerr"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -71,7 +70,7 @@ func (t *tail) relayWhole(ctx context.Context, svc *Service, key hubKey, all *lo
 	fetchCtx, stop := context.WithCancel(relay.ForPrincipal(ctx, key.principal))
 	defer stop()
 	if !svc.relay.Go(func() { f.run(fetchCtx) }) {
-		return proxyerr.ErrStopping
+		return relay.ErrStopping
 	}
 	for {
 		if _, err := svc.relay.Rates.WaitRead(ctx, key.principal, 0); err != nil {

@@ -13,7 +13,6 @@ import (
 	"github.com/logd-io/logd/internal/proxy/calls/leader"
 	"github.com/logd-io/logd/internal/proxy/calls/relay"
 	"github.com/logd-io/logd/internal/wire/batched"
-	"github.com/logd-io/logd/internal/wire/proxyerr"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 	"github.com/logd-io/logd/pkg/apierr"
 )
@@ -64,7 +63,7 @@ func (svc *Service) AckStream(stream grpc.ServerStream) error {
 		return err
 	})
 	if errors.Is(err, context.Canceled) && svc.relay.Draining().Err() != nil {
-		return proxyerr.ErrStopping
+		return relay.ErrStopping
 	}
 	return err
 }

@@ -16,7 +16,6 @@ import (
 	"github.com/logd-io/logd/internal/proxy/calls/session"
 	"github.com/logd-io/logd/internal/proxy/routing/route"
 	"github.com/logd-io/logd/internal/wire/batched"
-	"github.com/logd-io/logd/internal/wire/proxyerr"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
@@ -194,7 +193,7 @@ func (f *fetch) finalAttempt(ctx context.Context, principal string) error {
 			return err
 		}
 	}
-	return proxyerr.ErrStopping
+	return relay.ErrStopping
 }
 
 // attempt asks one leader, with the remaining wait.

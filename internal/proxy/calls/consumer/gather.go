@@ -14,7 +14,6 @@ import (
 	"github.com/logd-io/logd/internal/base/wait"
 	"github.com/logd-io/logd/internal/proxy/calls/relay"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
-	"github.com/logd-io/logd/internal/wire/proxyerr"
 	"github.com/logd-io/logd/internal/wire/record"
 )
 
@@ -68,7 +67,7 @@ type group struct {
 func (g *gatherer) submit(ctx context.Context, key queueKey, request []byte, wantsRecords bool) (response, error) {
 	a := &ack{request: request, wantsRecords: wantsRecords, done: make(chan struct{})}
 	if !g.join(key, a) {
-		return response{}, proxyerr.ErrStopping
+		return response{}, relay.ErrStopping
 	}
 	select {
 	case <-a.done:

@@ -13,7 +13,6 @@ import (
 
 	"github.com/logd-io/logd/internal/proxy/calls/relay"
 	"github.com/logd-io/logd/internal/proxy/routing/route"
-	"github.com/logd-io/logd/internal/wire/proxyerr"
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
@@ -153,11 +152,11 @@ func (c *Call) noResponseError(ctx context.Context) error {
 	switch {
 	// An unknown outcome comes first, since every other error says that nothing has changed.
 	case c.outcomeUnknown && c.Relay.Ending().Err() != nil:
-		return proxyerr.ErrStoppedInDoubt
+		return relay.ErrStoppedInDoubt
 	case c.outcomeUnknown:
 		return c.Relay.Tables.Load().UnknownOutcome()
 	case c.Relay.Ending().Err() != nil:
-		return proxyerr.ErrStopping
+		return relay.ErrStopping
 	case errors.Is(ctx.Err(), context.Canceled):
 		return status.FromContextError(ctx.Err()).Err()
 	case c.Kind == Read:

@@ -8,7 +8,7 @@ import (
 
 	"github.com/logd-io/logd/internal/base/limits/ramp"
 	"github.com/logd-io/logd/internal/base/wait"
-	"github.com/logd-io/logd/internal/wire/proxyerr"
+	"github.com/logd-io/logd/internal/proxy/calls/relay"
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
@@ -124,7 +124,7 @@ func (a *appender) push(o *op, from net.Addr) (*appendStream, error) {
 		if !a.svc.relay.Go(a.run) {
 			// The proxy has closed, so no goroutine would ever give o an outcome.
 			a.svc.limit.release(o.load())
-			return nil, proxyerr.ErrStopping
+			return nil, relay.ErrStopping
 		}
 		a.running = true
 	}
@@ -235,8 +235,8 @@ func (a *appender) close() {
 	var res results
 	a.mu.Lock()
 	// Batches in flight may be in the log. Only waiting records may get DRAINING, which tells clients to send again.
-	a.fail(&res, len(a.inflight), proxyerr.ErrStoppedInDoubt)
-	a.failWaiting(&res, proxyerr.ErrStopping)
+	a.fail(&res, len(a.inflight), relay.ErrStoppedInDoubt)
+	a.failWaiting(&res, relay.ErrStopping)
 	a.forgetLightClients()
 	a.running = false
 	a.mu.Unlock()

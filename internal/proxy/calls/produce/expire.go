@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/logd-io/logd/internal/wire/proxyerr"
+	"github.com/logd-io/logd/internal/proxy/calls/relay"
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
@@ -118,7 +118,7 @@ func (a *appender) notSent() error {
 		return apierr.Overloaded{RetryAfter: pushback, Why: overloaded.Why, Limit: overloaded.Limit, IsDiskLow: overloaded.IsDiskLow}
 	}
 	if a.svc.relay.Ending().Err() != nil {
-		return proxyerr.ErrStoppedUnsent
+		return relay.ErrStoppedUnsent
 	}
 	return apierr.NotSent{Why: a.whyNotSent}
 }
@@ -126,7 +126,7 @@ func (a *appender) notSent() error {
 // unknown returns the error for a record in flight whose client gets no outcome, with the cause if it is known.
 func (svc *Service) unknown() error {
 	if svc.relay.Ending().Err() != nil {
-		return proxyerr.ErrStoppedInDoubt
+		return relay.ErrStoppedInDoubt
 	}
 	return svc.relay.Tables.Load().UnknownOutcome()
 }

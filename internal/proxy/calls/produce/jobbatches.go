@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/logd-io/logd/internal/wire/joberr"
+	"github.com/logd-io/logd/internal/wire/jobbatch"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
 )
@@ -28,7 +28,7 @@ func (w *write) commitEach(ctx context.Context, parts []record.Part) ([]*logv1.A
 			firstErr = err
 		}
 		for i := range jobs {
-			jobs[i] = &logv1.AddJobResult{Error: joberr.Message(err)}
+			jobs[i] = &logv1.AddJobResult{Error: jobbatch.ErrorMessage(err)}
 		}
 	}
 	var batches []queuedJobs

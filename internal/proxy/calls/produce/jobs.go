@@ -7,7 +7,6 @@ import (
 
 	"github.com/logd-io/logd/internal/proxy/calls/relay"
 	"github.com/logd-io/logd/internal/wire/jobbatch"
-	"github.com/logd-io/logd/internal/wire/joberr"
 	nodev1 "github.com/logd-io/logd/internal/wire/node/v1"
 	"github.com/logd-io/logd/internal/wire/placement"
 	"github.com/logd-io/logd/internal/wire/record"
@@ -90,7 +89,7 @@ func (w *write) addEach(ctx context.Context, ids []string) (_ []*logv1.AddJobRes
 		}
 		if err != nil { // as the call's error, it would also cover the jobs that are appended
 			for _, i := range indexes {
-				results[i] = &logv1.AddJobResult{Error: joberr.Message(err)}
+				results[i] = &logv1.AddJobResult{Error: jobbatch.ErrorMessage(err)}
 			}
 			return results, nil
 		}
@@ -106,7 +105,7 @@ func (w *write) addEach(ctx context.Context, ids []string) (_ []*logv1.AddJobRes
 // setJobIDs gives each part the hash of its job's request id, if it has one.
 func (w *write) setJobIDs(ids []string) (err error) {
 	if w.requestID != (record.Key{}) {
-		return joberr.ErrTwoKindsOfID
+		return jobbatch.ErrTwoKindsOfID
 	}
 	for i, id := range ids {
 		if id == "" {
@@ -128,7 +127,7 @@ func isPending(r *logv1.AddJobResult) bool {
 // jobResultOf returns the result of job n of a part. The appender has checked r.
 func jobResultOf(r *nodev1.PartResult, n int) *logv1.AddJobResult {
 	if refusal, ok := relay.DecodeRefusal(r.GetError()); ok {
-		return &logv1.AddJobResult{Error: joberr.Message(refusal.Err())}
+		return &logv1.AddJobResult{Error: jobbatch.ErrorMessage(refusal.Err())}
 	}
 	job := &logv1.AddJobResult{Offset: r.GetOffset() + uint64(n), Duplicate: r.GetDuplicate(), TopicId: r.GetTopicId()}
 	if len(r.GetOffsets()) > 0 {

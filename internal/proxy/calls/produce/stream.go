@@ -16,7 +16,6 @@ import (
 	"github.com/logd-io/logd/internal/proxy/calls/relay"
 	"github.com/logd-io/logd/internal/proxy/calls/session"
 	"github.com/logd-io/logd/internal/wire/placement"
-	"github.com/logd-io/logd/internal/wire/proxyerr"
 	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/internal/wire/recorderr"
 	"github.com/logd-io/logd/pkg/apierr"
@@ -60,7 +59,7 @@ func (svc *Service) stream(ss grpc.ServerStream, parse parser) error {
 	l := newLane()
 	var current atomic.Pointer[appender] // where l's records are queued
 	if !svc.relay.Go(func() { l.end(svc.receive(ss, parse, principal, l, &current)) }) {
-		return proxyerr.ErrStopping
+		return relay.ErrStopping
 	}
 	defer func() {
 		// The lane ends before its appender is loaded, the reverse of queueInLane, so no record is queued unnoticed.
@@ -168,7 +167,7 @@ func (svc *Service) queueInLane(ctx context.Context, k appenderKey, o *op, curre
 		case <-ctx.Done():
 			return apierr.NotSent{}
 		case <-svc.relay.Draining().Done():
-			return proxyerr.ErrStopping
+			return relay.ErrStopping
 		}
 	}
 }
@@ -187,16 +186,16 @@ func (svc *Service) respond(ss grpc.ServerStream, l *lane, s *session.Session, c
 		case <-l.ready:
 		case <-draining:
 			draining = nil
-			l.end(proxyerr.ErrStopping)
+			l.end(relay.ErrStopping)
 		case <-ending:
 			ending = nil
 			grace.Reset(finalGrace)
 		case <-grace.C:
-			end := proxyerr.ErrStopping
+			end := relay.ErrStopping
 			// DRAINING tells the client to send again, which is safe only if no record is in flight (X21).
 			if a := current.Load(); a != nil {
 				if inFlight := a.abandonLane(l); inFlight {
-					end = proxyerr.ErrStoppedInDoubt
+					end = relay.ErrStoppedInDoubt
 				}
 			}
 			outcomes, failure := l.takeOutcomes(outcomes[:0])

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/logd-io/logd/internal/base/limits/membudget"
-	"github.com/logd-io/logd/internal/wire/joberr"
+	"github.com/logd-io/logd/internal/wire/jobbatch"
 	"github.com/logd-io/logd/internal/wire/placement"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -206,7 +206,7 @@ func (a *bulkAppend) appendKeys(ctx context.Context, b batch) (outcomes []append
 
 // addJobs goes on after a reused id, which no retry would fix. Any other failure of a job ends the request after this batch.
 func (a *bulkAppend) addJobs(ctx context.Context, jobs []*logv1.NewJob) error {
-	var attempts joberr.Attempts
+	var attempts jobbatch.Attempts
 	err := a.x.backend.step(ctx, func() error {
 		resp, err := a.x.backend.addJobs(ctx, a.done, jobs...)
 		return attempts.Note(len(jobs), resp, err, func(err error) bool { return apierr.ReasonOf(err) == apierr.ReasonOverloaded })
@@ -221,7 +221,7 @@ func (a *bulkAppend) addJobs(ctx context.Context, jobs []*logv1.NewJob) error {
 			continue
 		}
 		a.decided++
-		p := problemOf(joberr.Err(r.GetError()))
+		p := problemOf(jobbatch.Err(r.GetError()))
 		p.Message = fmt.Sprintf("record %d with the id %.80q: %s", a.decided, jobs[i].GetRequestId(), p.Message)
 		if p.Reason == string(apierr.ReasonRequestIDReused) {
 			a.reused = cmp.Or(a.reused, p)

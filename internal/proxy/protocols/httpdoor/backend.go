@@ -11,8 +11,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/logd-io/logd/internal/base/wait"
+	"github.com/logd-io/logd/internal/proxy/calls/relay"
 	"github.com/logd-io/logd/internal/proxy/protocols/inproc"
-	"github.com/logd-io/logd/internal/wire/proxyerr"
 	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/pkg/apierr"
 )
@@ -87,7 +87,7 @@ func (b *backend) step(ctx context.Context, call func() error) error {
 			return err
 		}
 	}
-	return proxyerr.ErrStopping
+	return relay.ErrStopping
 }
 
 // stream makes a call that responds with a stream.

@@ -13,7 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/logd-io/logd/internal/base/files"
-	"github.com/logd-io/logd/internal/base/rpc/rpcerr"
+	"github.com/logd-io/logd/internal/base/rpc/rpcserver"
 	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/internal/wire/recordjson"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
@@ -162,7 +162,7 @@ func (b *bulkBody) check(ctx context.Context, hasDone, hasRequestID bool) error 
 	case b.count == 0:
 		return apierr.Invalid{Field: "body", Why: fmt.Sprintf("has no %s; %s", b.item, b.ifInvalid)}
 	case b.isAtomic() && b.batches > 1:
-		return rpcerr.TooLarge(fmt.Sprintf("up to %d lines are one atomic batch, and this one", b.atomicItems), rpcerr.UnknownSize, record.MaxProduceBatch)
+		return rpcserver.TooLarge(fmt.Sprintf("up to %d lines are one atomic batch, and this one", b.atomicItems), rpcserver.UnknownSize, record.MaxProduceBatch)
 	}
 	return nil
 }

@@ -10,7 +10,7 @@ import (
 
 	"github.com/logd-io/logd/internal/base/files"
 	"github.com/logd-io/logd/internal/base/limits/membudget"
-	"github.com/logd-io/logd/internal/base/rpc/rpcerr"
+	"github.com/logd-io/logd/internal/base/rpc/rpcserver"
 	"github.com/logd-io/logd/internal/wire/recordjson"
 	"github.com/logd-io/logd/pkg/apierr"
 )
@@ -24,7 +24,7 @@ const (
 func (x *exchange) readBody(limit int) ([]byte, error) {
 	// readReserved allocates the length that the client announces.
 	if x.r.ContentLength > int64(limit) {
-		return nil, rpcerr.TooLarge("the body", x.r.ContentLength, limit)
+		return nil, rpcserver.TooLarge("the body", x.r.ContentLength, limit)
 	}
 	if err := x.api.cfg.Admit(x.r.URL.Path); err != nil {
 		return nil, err
@@ -39,9 +39,9 @@ func (x *exchange) readBody(limit int) ([]byte, error) {
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		return nil, invalidAs(http.StatusRequestTimeout, "the request did not arrive within %v", x.api.timeout)
 	case len(body) > limit && x.isGzipped:
-		return nil, rpcerr.TooLarge("the decompressed body", rpcerr.UnknownSize, limit)
+		return nil, rpcserver.TooLarge("the decompressed body", rpcserver.UnknownSize, limit)
 	case len(body) > limit, isCut:
-		return nil, rpcerr.TooLarge("the body", rpcerr.UnknownSize, limit)
+		return nil, rpcserver.TooLarge("the body", rpcserver.UnknownSize, limit)
 	case err != nil:
 		return nil, apierr.Invalid{Field: "body", Why: err.Error()}
 	}

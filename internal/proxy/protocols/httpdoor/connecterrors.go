@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/logd-io/logd/internal/base/rpc/rpcerr"
+	"github.com/logd-io/logd/internal/base/rpc/rpcserver"
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
@@ -31,7 +31,7 @@ func connectError(err error) *connect.Error {
 		}
 	}
 	info, _ := apierr.From(st.Err())
-	out.Meta().Set(rpcerr.ReasonTrailer, rpcerr.ReasonOf(info))
+	out.Meta().Set(rpcserver.ReasonTrailer, rpcserver.ReasonOf(info))
 	return out
 }
 
@@ -119,11 +119,11 @@ var refusedSize = regexp.MustCompile(`message size (\d+)`)
 func libraryError(code connect.Code, message string) error {
 	switch code {
 	case connect.CodeResourceExhausted:
-		size := int64(rpcerr.UnknownSize)
+		size := int64(rpcserver.UnknownSize)
 		if m := refusedSize.FindStringSubmatch(message); m != nil {
 			size, _ = strconv.ParseInt(m[1], 10, 64) // it was printed from an int64
 		}
-		return rpcerr.TooLarge("the message", size, maxJSONBytes)
+		return rpcserver.TooLarge("the message", size, maxJSONBytes)
 	case connect.CodeInvalidArgument:
 		return apierr.Invalid{Why: message}
 	default:

@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/logd-io/logd/internal/base/rpc/rpcerr"
+	"github.com/logd-io/logd/internal/base/rpc/rpcserver"
 	"github.com/logd-io/logd/internal/wire/aclrule"
 	"github.com/logd-io/logd/pkg/apierr"
 )
@@ -67,7 +67,7 @@ func problemOf(err error) *problem {
 	}
 	info, _ := apierr.From(err)
 	p := &problem{
-		Code: connect.Code(info.Code).String(), Reason: rpcerr.ReasonOf(info), Message: info.Message, Metadata: maps.Clone(info.Metadata),
+		Code: connect.Code(info.Code).String(), Reason: rpcserver.ReasonOf(info), Message: info.Message, Metadata: maps.Clone(info.Metadata),
 		status: cmp.Or(statusByReason[info.Reason], statusByCode[info.Code], http.StatusInternalServerError), cause: err,
 	}
 	maps.DeleteFunc(p.Metadata, func(_, value string) bool { return value == "" })
@@ -107,7 +107,7 @@ func invalidAs(code int, format string, args ...any) error {
 // checkSize refuses a request for the services that gRPC's server would refuse for its size. The HTTP API bypasses that server.
 func (d *Door) checkSize(message []byte) error {
 	if len(message) > d.cfg.MaxMessageBytes {
-		return rpcerr.TooLarge("the request", int64(len(message)), d.cfg.MaxMessageBytes)
+		return rpcserver.TooLarge("the request", int64(len(message)), d.cfg.MaxMessageBytes)
 	}
 	return nil
 }
@@ -133,6 +133,6 @@ func (x *exchange) fail(err error) {
 	case p.status == http.StatusUnauthorized:
 		x.w.Header().Set("WWW-Authenticate", `Bearer realm="logd"`)
 	}
-	x.w.Header().Set(rpcerr.ReasonTrailer, p.Reason)
+	x.w.Header().Set(rpcserver.ReasonTrailer, p.Reason)
 	_ = x.respond(p.status, p) // never fails
 }

@@ -12,7 +12,7 @@ import (
 
 	"github.com/logd-io/logd/internal/base/limits/membudget"
 	"github.com/logd-io/logd/internal/proxy/auth/tokens"
-	"github.com/logd-io/logd/internal/wire/tokensize"
+	"github.com/logd-io/logd/internal/wire/authtoken"
 )
 
 // maxLoginHeaderBytes replaces Config.MaxHeaderBytes on a listener with issuers. A login proxy sends a person's groups
@@ -40,13 +40,13 @@ func (d *Door) dropLoginHeaders(w http.ResponseWriter, r *http.Request) bool {
 		}
 	}
 	size := headerBytes(r)
-	if size <= tokensize.WithHeaders {
+	if size <= authtoken.SizeWithHeaders {
 		return true
 	}
 	token, _ := tokens.Bearer(r.Header["Authorization"])
-	err := tokensize.Check(len(token))
+	err := authtoken.CheckSize(len(token))
 	if err == nil {
-		err = fmt.Errorf("the URL and the headers have %d bytes without cookies and X-*, which exceeds the limit of %d: send fewer or shorter ones", size, tokensize.WithHeaders)
+		err = fmt.Errorf("the URL and the headers have %d bytes without cookies and X-*, which exceeds the limit of %d: send fewer or shorter ones", size, authtoken.SizeWithHeaders)
 	}
 	// No budget counts a refusal that its client leaves unread.
 	clear(r.Header)

@@ -28,10 +28,10 @@ import (
 	"github.com/logd-io/logd/internal/proxy/auth/caller"
 	"github.com/logd-io/logd/internal/proxy/auth/oidc"
 	"github.com/logd-io/logd/internal/proxy/auth/tokens"
+	"github.com/logd-io/logd/internal/proxy/calls/relay"
 	"github.com/logd-io/logd/internal/proxy/protocols/console"
 	"github.com/logd-io/logd/internal/proxy/protocols/inproc"
-	"github.com/logd-io/logd/internal/wire/proxyerr"
-	"github.com/logd-io/logd/internal/wire/tokenerr"
+	"github.com/logd-io/logd/internal/wire/authtoken"
 )
 
 // Config holds the dependencies and settings of a Door.
@@ -229,7 +229,7 @@ func (d *Door) Drain() {
 // does the revocation of the caller's token.
 func (d *Door) interruptible(ctx context.Context) (context.Context, context.CancelCauseFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	stopDrain := context.AfterFunc(d.draining, func() { cancel(proxyerr.ErrStopping) })
+	stopDrain := context.AfterFunc(d.draining, func() { cancel(relay.ErrStopping) })
 	stopRevoke := caller.OnRevoke(ctx, func() { cancel(tokens.ErrRevoked) })
 	return ctx, func(err error) {
 		stopDrain()
@@ -241,7 +241,7 @@ func (d *Door) interruptible(ctx context.Context) (context.Context, context.Canc
 // endless is interruptible for a response that has no end of its own. The expiry of the caller's token ends it too (J5).
 func (d *Door) endless(ctx context.Context) (context.Context, context.CancelCauseFunc) {
 	ctx, cancel := d.interruptible(ctx)
-	stop := caller.OnExpiry(ctx, func() { cancel(tokenerr.ErrExpired) })
+	stop := caller.OnExpiry(ctx, func() { cancel(authtoken.ErrExpired) })
 	return ctx, func(err error) {
 		stop()
 		cancel(err)

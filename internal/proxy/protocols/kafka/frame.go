@@ -15,12 +15,12 @@ import (
 
 	"github.com/logd-io/logd/internal/base/limits/membudget"
 	"github.com/logd-io/logd/internal/base/rpc/buffers"
-	"github.com/logd-io/logd/internal/wire/tokensize"
+	"github.com/logd-io/logd/internal/wire/authtoken"
 )
 
 // The limits of a frame (KF9).
 const (
-	frameBytesAnonymous = tokensize.WithHeaders
+	frameBytesAnonymous = authtoken.SizeWithHeaders
 	frameBytesDecoded   = 4 << 20
 	frameBytesPipelined = 100 << 20
 	// frameItemBytes covers an item of an array, decoded and in the call to a node.

@@ -6,8 +6,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/logd-io/logd/internal/wire/authtoken"
 	"github.com/logd-io/logd/internal/wire/kafkaerr"
-	"github.com/logd-io/logd/internal/wire/tokensize"
 )
 
 // awaitsToken returns whether the next frame should have the client's token.
@@ -17,7 +17,7 @@ func (c *conn) awaitsToken() bool { return c.sasl == saslAwaitsToken || c.sasl =
 // leave the client to retry for ever, and never tell it why.
 func (r *request) refuseLongToken() (finish, error) {
 	refusal := kafkaerr.New(kerr.SaslAuthenticationFailed,
-		"the token has about %d bytes, which exceeds the limit of %d: make the issuer include fewer claims or groups", r.body.N, tokensize.Max)
+		"the token has about %d bytes, which exceeds the limit of %d: make the issuer include fewer claims or groups", r.body.N, authtoken.MaxSize)
 	if r.isBare { // version 0 of the handshake has no response for a failure
 		return nil, refusal
 	}

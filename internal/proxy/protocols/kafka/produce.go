@@ -16,7 +16,6 @@ import (
 	"github.com/logd-io/logd/internal/proxy/calls/relay"
 	"github.com/logd-io/logd/internal/proxy/protocols/kafka/ingest"
 	"github.com/logd-io/logd/internal/wire/kafkaerr"
-	"github.com/logd-io/logd/internal/wire/proxyerr"
 	"github.com/logd-io/logd/internal/wire/record"
 	"github.com/logd-io/logd/pkg/apierr"
 )
@@ -72,7 +71,7 @@ func (r *request) produce(ctx context.Context) (finish, error) {
 	// A wait for memory or for the rate must not outlast the proxy.
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	stop := context.AfterFunc(r.Relay.Ending(), func() { cancel(proxyerr.ErrStopping) })
+	stop := context.AfterFunc(r.Relay.Ending(), func() { cancel(relay.ErrStopping) })
 	defer stop()
 
 	p := &produceRequest{

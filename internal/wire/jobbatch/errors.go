@@ -1,5 +1,4 @@
-// Package joberr converts between a gRPC status and the error of one job in a response of Jobs.Add.
-package joberr
+package jobbatch
 
 import (
 	"strings"
@@ -12,14 +11,14 @@ import (
 	"github.com/logd-io/logd/pkg/apierr"
 )
 
-// Message converts an error that is or wraps a status.
-func Message(err error) *logv1.JobError {
+// ErrorMessage converts an error that is or wraps a status to the error of one job.
+func ErrorMessage(err error) *logv1.JobError {
 	info, _ := apierr.From(err)
 	text := strings.ToValidUTF8(info.Message, "?") // a principal's name may be any bytes
 	return &logv1.JobError{Code: uint32(info.Code), Message: text, Reason: string(info.Reason), Metadata: info.Metadata}
 }
 
-// Err is the inverse of Message. It returns nil for nil.
+// Err is the inverse of ErrorMessage. It returns nil for nil.
 func Err(m *logv1.JobError) error {
 	st := status.FromProto(&spb.Status{Code: int32(m.GetCode()), Message: m.GetMessage()})
 	if m.GetReason() == "" {

@@ -1,5 +1,4 @@
-// Package rpcerr has what the transports of calls say alike in their errors: gRPC, gRPC-Web, Connect and plain HTTP.
-package rpcerr
+package rpcserver
 
 import (
 	"fmt"
@@ -9,6 +8,8 @@ import (
 
 	"github.com/logd-io/logd/pkg/apierr"
 )
+
+// This file has what gRPC, gRPC-Web, Connect and plain HTTP say alike in their errors.
 
 // ReasonTrailer has the reason of an error as plain text. A stock stub can read it without a library for status details.
 const ReasonTrailer = "logd-reason"

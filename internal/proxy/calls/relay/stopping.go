@@ -1,12 +1,12 @@
-// Package proxyerr has the errors with which a stopping proxy ends its calls. They name the proxy, so that nobody looks
-// for the cause at a healthy node.
-package proxyerr
+package relay
 
 import (
 	"fmt"
 
 	"github.com/logd-io/logd/pkg/apierr"
 )
+
+// A stopping proxy ends its calls with these errors. They name the proxy, so that nobody looks for the cause at a healthy node.
 
 const stopping = "the proxy (sidecar) is shutting down"
 

@@ -1,4 +1,4 @@
-package joberr
+package jobbatch
 
 import (
 	"fmt"
@@ -76,5 +76,5 @@ func unknown(r *logv1.AddJobResult) *logv1.AddJobResult {
 	if r.GetError().GetReason() == string(apierr.ReasonOutcomeUnknown) {
 		return r
 	}
-	return &logv1.AddJobResult{Error: Message(fmt.Errorf("%w; another attempt was refused: %s", apierr.OutcomeUnknown{}, r.GetError().GetMessage()))}
+	return &logv1.AddJobResult{Error: ErrorMessage(fmt.Errorf("%w; another attempt was refused: %s", apierr.OutcomeUnknown{}, r.GetError().GetMessage()))}
 }

@@ -1,8 +1,8 @@
-// Package tokenerr has the errors about tokens after which a client should try again. They have the reason DRAINING,
-// since clients of every release know it: the request had no effect, and a new call may succeed.
-package tokenerr
+package authtoken
 
 import "github.com/logd-io/logd/pkg/apierr"
+
+// These errors have the reason DRAINING, since clients of every release know it: the request had no effect, and a new call may succeed.
 
 // MetadataExpires is in the header of a stream whose token expires. Its value is that time, as in RFC 3339.
 const MetadataExpires = "logd-token-expires"
