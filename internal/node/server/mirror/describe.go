@@ -25,13 +25,13 @@ type descriptionWriter = pages.Writer[nodev1.Description]
 // DescribePages streams a description.
 func (s *Service) DescribePages(req *nodev1.DescribeRequest, rest pages.Source[nodev1.DescribeRequest], stream grpc.ServerStream) error {
 	return s.Streams.ServeRead(stream, func(ctx context.Context, snd *call.Sender) error {
-		return call.SendPages(snd, req.GetPageBytes(), func(w *descriptionWriter) error { return s.Describe(ctx, req, rest, w) })
+		return call.SendPages(snd, req.GetPageBytes(), func(w *descriptionWriter) error { return s.describe(ctx, req, rest, w) })
 	})
 }
 
-// Describe writes, on the leader, the links and the topics that match. Without patterns, its cost does not
+// describe writes, on the leader, the links and the topics that match. Without patterns, its cost does not
 // depend on the number of topics.
-func (s *Service) Describe(ctx context.Context, req *nodev1.DescribeRequest, rest pages.Source[nodev1.DescribeRequest], w *descriptionWriter) error {
+func (s *Service) describe(ctx context.Context, req *nodev1.DescribeRequest, rest pages.Source[nodev1.DescribeRequest], w *descriptionWriter) error {
 	patterns := entry.Patterns(req.GetPatterns())
 	if err := cmp.Or(checkMirror(req.GetFormat()), patterns.Check()); err != nil {
 		return err
