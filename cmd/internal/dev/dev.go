@@ -65,7 +65,7 @@ func Run(ctx context.Context, env cli.Env, opt Options) (err error) {
 	case ctx.Err() != nil:
 		return nil // interrupted during the start
 	case err != nil:
-		return err
+		return explainUnready(c, err)
 	}
 	if opt.WithSample {
 		stop, err := startSample(ctx, c.Proxy())
@@ -116,4 +116,16 @@ func countNodeDirs(dir string) (n int) {
 		}
 		n++
 	}
+}
+
+// explainUnready adds the reason of the first node that is not ready. Its log is not shown, and the proxy does not know it.
+func explainUnready(c *devcluster.Cluster, err error) error {
+	for _, n := range c.Nodes() {
+		if a := n.Agent(); a != nil {
+			if reasons := a.NotReady(); len(reasons) > 0 {
+				return fmt.Errorf("%w; %s is not ready: %s", err, n.Name, reasons[0])
+			}
+		}
+	}
+	return err
 }
