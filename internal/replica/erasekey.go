@@ -12,7 +12,7 @@ import (
 // a nearly full follower would refuse it like any record, and never get the entries behind it that free space.
 func (r *Replica) SubmitTombstone(ctx context.Context, topic string, id uint64, key []byte) (*PendingBatch, error) {
 	if len(key) > record.MaxBytes {
-		return nil, &record.InvalidError{Field: "delete_key", Why: fmt.Sprintf("%d bytes exceed the record limit of %d bytes", len(key), record.MaxBytes)}
+		return nil, &record.InvalidError{Field: "keys", Why: fmt.Sprintf("%d bytes exceed the record limit of %d bytes", len(key), record.MaxBytes)}
 	}
 	if err := r.resolveErase(ctx, topic, &manifest.Erase{Topic: id}); err != nil {
 		return nil, err
