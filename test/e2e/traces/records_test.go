@@ -312,13 +312,11 @@ func TestEachWayToReadLinksToTheRecords(t *testing.T) {
 	}
 }
 
-// A leader of v0.5.0 would take a retry with another context for other records.
-func TestAStreamsRecordsGetTheirOwnTracesFromFormat6On(t *testing.T) {
+func TestAStreamsRecordsGetTheirOwnTraces(t *testing.T) {
 	tracing := openTracing(t, "logproxy", startReceiver(t).url, 1)
 	defer func() { require.NoError(t, tracing.Close()) }()
 	ctx := testutil.Context(t, timeout)
 	c := forwardtest.NewCluster(t, "a")
-	c.Format = 5
 	c.Lead("a")
 	p := forwardtest.NewProxy(t, c, func(cfg *forward.Config) { cfg.Relay.Tracer = tracing.Tracer() })
 	stream, err := p.ProduceStream(ctx)
@@ -331,9 +329,6 @@ func TestAStreamsRecordsGetTheirOwnTracesFromFormat6On(t *testing.T) {
 		require.NoError(t, err)
 		return parentIn(read.GetRecord())
 	}
-	require.Empty(t, produce())
-	c.Format = 6
-	c.Publish()
 	traceID := func(parent string) string { return strings.Split(parent, "-")[1] }
 	require.NotEqual(t, traceID(produce()), traceID(produce()))
 }
