@@ -147,7 +147,7 @@ func TestLeaveAnnouncesTheNodeBeforeRemovingIt(t *testing.T) {
 	const id = "n1.00000001"
 	ca := tlstest.NewCA(t, "test")
 	conf := ca.Source(t, tlsconf.RoleStorage, "n1").Server([]string{tlsconf.ALPNgRPC}, tlsconf.RoleAdmin)
-	view := &nodev1.ClusterView{NodeId: id, LeaderId: id, Format: protocol.Current, Peers: []*nodev1.Peer{{Id: id, Voter: true}}}
+	view := &nodev1.ClusterView{NodeId: id, LeaderId: id, Protocol: protocol.Current, Format: protocol.Current, Peers: []*nodev1.Peer{{Id: id, Voter: true}}}
 	addr := serve(t, func(srv *grpc.Server) { nodev1.RegisterNodeServer(srv, &fakeNode{view: view}) }, grpc.Creds(credentials.NewTLS(conf)))
 	view.Peers[0].RpcAddr = addr
 	admin := ca.Files(t, tlsconf.RoleAdmin, "ops")
