@@ -13,7 +13,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/logd-io/logd/config"
-	"github.com/logd-io/logd/internal/testutil"
 	"github.com/logd-io/logd/internal/testutil/kafkabatch"
 	"github.com/logd-io/logd/internal/wire/record"
 	logv1 "github.com/logd-io/logd/pkg/api/log/v1"
