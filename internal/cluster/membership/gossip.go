@@ -119,7 +119,7 @@ type Gossip struct {
 
 // switches are the settings of a Gossip that only tests change.
 type switches struct {
-	held            <-chan struct{} // pump waits until it is closed; nil: it does not wait
+	held <-chan struct{} // pump waits until it is closed; nil: it does not wait
 }
 
 // Open binds the address and begins to respond to gossip. It contacts no other member: Join does, and
