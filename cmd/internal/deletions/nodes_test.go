@@ -141,7 +141,7 @@ func (w *world) elect() {
 // upgrade switches the cluster to the newest format.
 func (w *world) upgrade() {
 	w.call("upgrade", "", func(ctx context.Context, cl *client.Client) error {
-		_, err := nodev1.NewNodeClient(cl.Conn()).Upgrade(ctx, &nodev1.UpgradeRequest{})
+		_, err := nodev1.NewNodeClient(cl.Conn()).Upgrade(ctx, &nodev1.UpgradeRequest{ShowsEffects: true})
 		return err
 	}, func() {})
 }

@@ -37,7 +37,7 @@ func Upgrade(ctx context.Context, connect *cli.Connect, format uint32) error {
 			return fmt.Errorf("%s leads now, and would switch to format %d instead of %d; nothing was changed: run this command again",
 				view.GetLeaderId(), plan.GetFormat(), format)
 		}
-		done, err := leader.Upgrade(ctx, &nodev1.UpgradeRequest{})
+		done, err := leader.Upgrade(ctx, &nodev1.UpgradeRequest{ShowsEffects: true})
 		if err == nil && done.GetFormat() != format {
 			return fmt.Errorf("the cluster has format %d instead of %d, since %s has just restarted with another version: run this command again",
 				done.GetFormat(), format, view.GetLeaderId())

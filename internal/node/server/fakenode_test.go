@@ -238,6 +238,8 @@ func (n *node) Changes() <-chan struct{} {
 
 func (n *node) Upgrade(context.Context) error { return nil }
 
+func (n *node) CheckUpgrade(context.Context) ([]string, error) { return nil, nil }
+
 func (n *node) ForceVote(context.Context) (replica.ForcedVote, error) {
 	return replica.ForcedVote{}, &replica.ForceVoteError{Why: "it has a leader"}
 }

@@ -3361,7 +3361,9 @@ func (*PromiseResponse) Descriptor() ([]byte, []int) {
 type UpgradeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Only check the members.
-	DryRun        bool `protobuf:"varint,1,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	DryRun bool `protobuf:"varint,1,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	// The caller shows its user the effects that a dry run returns. Without it, the leader refuses a switch that has any.
+	ShowsEffects  bool `protobuf:"varint,2,opt,name=shows_effects,json=showsEffects,proto3" json:"shows_effects,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3399,6 +3401,13 @@ func (*UpgradeRequest) Descriptor() ([]byte, []int) {
 func (x *UpgradeRequest) GetDryRun() bool {
 	if x != nil {
 		return x.DryRun
+	}
+	return false
+}
+
+func (x *UpgradeRequest) GetShowsEffects() bool {
+	if x != nil {
+		return x.ShowsEffects
 	}
 	return false
 }
@@ -5835,9 +5844,10 @@ const file_node_v1_node_proto_rawDesc = "" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1c\n" +
 	"\tinitiator\x18\x02 \x01(\tR\tinitiator\x12\x18\n" +
 	"\aservers\x18\x03 \x03(\tR\aservers\"\x11\n" +
-	"\x0fPromiseResponse\")\n" +
+	"\x0fPromiseResponse\"N\n" +
 	"\x0eUpgradeRequest\x12\x17\n" +
-	"\adry_run\x18\x01 \x01(\bR\x06dryRun\"x\n" +
+	"\adry_run\x18\x01 \x01(\bR\x06dryRun\x12#\n" +
+	"\rshows_effects\x18\x02 \x01(\bR\fshowsEffects\"x\n" +
 	"\x0fUpgradeResponse\x12'\n" +
 	"\x0fprevious_format\x18\x01 \x01(\rR\x0epreviousFormat\x12\x16\n" +
 	"\x06format\x18\x02 \x01(\rR\x06format\x12\x18\n" +
