@@ -25,7 +25,7 @@ func (m *Members) Upgrade(ctx context.Context, req *nodev1.UpgradeRequest) (*nod
 		resp.Effects = effects
 		return resp, nil
 	case len(effects) > 0 && !req.GetShowsEffects():
-		// The switch may widen a permission for good, and the command of v0.5.0 would confirm that unseen.
+		// The switch may widen a permission permanently, and the command of v0.5.0 would confirm that unseen.
 		return nil, apierr.Failed{Why: "nothing was changed: the switch changes rules that this cluster uses, and this command may be too old " +
 			"to show them; run logd operator upgrade with a logd of the nodes' version"}
 	}
