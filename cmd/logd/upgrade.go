@@ -42,8 +42,9 @@ has other rules, each with the step to take.
 Every node must be running a version that reads the format, whichever of them leads. Otherwise
 the command names the nodes that are old or do not respond, changes nothing, and exits with 1.
 
-Data from before format 6 is migrated when a majority of its nodes starts with this version. If
-that changes rules which the cluster uses, the nodes serve no clients until this command confirms it.
+Data from before format 6 is migrated when a majority of its nodes starts with this version.
+If that changes rules which the cluster uses, the nodes serve no clients until this command
+confirms it.
 
 Give the address of any node and a certificate of role admin, or -data-dir.`,
 		Examples: "operator upgrade -address node1:8400 -dry-run\noperator upgrade -data-dir data",

@@ -65,6 +65,7 @@ func stride(usual int) int {
 // A node is killed, or loses power, after the filesystem operations of a switch of the format, flushes, fetches, a merge, rewrites, purges,
 // indexing and compaction. Some of the records are compressed in the log.
 func TestPacksSurviveEveryCrash(t *testing.T) {
+	suite.Join(t, "heavy")
 	forEachRole(t, func(t *testing.T, role int, mem *memfs.FS, stages []stage) {
 		seed, seen := maphash.MakeSeed(), map[uint64]bool{}
 		for i, s := range stages[1:] {
@@ -89,6 +90,7 @@ func TestPacksSurviveEveryCrash(t *testing.T) {
 // S8: what a node has reported as purged does not come back. A disk may expose the sectors of a removed file, which is no
 // fault of the purge.
 func TestAPurgeSurvivesAPowerLoss(t *testing.T) {
+	suite.Join(t, "heavy")
 	forEachRole(t, func(t *testing.T, role int, mem *memfs.FS, stages []stage) {
 		p, last := &pair{t: t}, len(stages)-1
 		require.True(t, p.hasErasedText(mem.KillAt(stages[last-1].settled[role])))
@@ -100,6 +102,7 @@ func TestAPurgeSurvivesAPowerLoss(t *testing.T) {
 
 // One operation of the same work fails. A failure of the log may stop the node, but one of a pack must not.
 func TestPacksSurviveEveryFailure(t *testing.T) {
+	suite.Join(t, "heavy")
 	changes := faultfs.Is(faultfs.Create, faultfs.MkdirAll, faultfs.Allocate, faultfs.Write, faultfs.Truncate, faultfs.Sync, faultfs.SyncDir, faultfs.Rename, faultfs.Remove)
 	forEachRole(t, func(t *testing.T, role int, mem *memfs.FS, stages []stage) {
 		failures := 0
@@ -143,7 +146,6 @@ type stage struct {
 }
 
 func forEachRole(t *testing.T, check func(t *testing.T, role int, mem *memfs.FS, stages []stage)) {
-	suite.Join(t, "heavy")
 	t.Parallel()
 	for role, id := range pairIDs {
 		t.Run(identity.NameOf(id), func(t *testing.T) {
