@@ -205,7 +205,7 @@ func TestTheOperatorSeesAndRaisesAQuota(t *testing.T) {
 	c.Queues = config.Queues{Max: 5, MaxPerPrincipal: 4}
 	o := w.operate(c)
 	o.waitUntil("ready", isReady)
-	require.Regexp(t, `"format": ?6,`, o.get("/api/status"))
+	require.Regexp(t, `"format": ?7,`, o.get("/api/status"))
 	create := func(i int) error {
 		_, err := o.client.SetQueue(o.ctx, &logv1.SetQueueRequest{Topic: "default", Queue: fmt.Sprint("q", i), Create: true})
 		return err
